@@ -64,22 +64,17 @@ fn main() -> ExitCode {
     }
     let ends: Vec<(&str, Result<(), Failure>)> =
         steps.into_iter().map(|step| (step.name, execute(step))).collect();
-    let (mut failed, mut skipped) = (0, 0);
     println!();
     for (name, end) in &ends {
         match end {
             Ok(()) => println!("{name}: passed"),
-            Err(Failure::Skipped(why)) => {
-                skipped += 1;
-                println!("{name}: skipped: {why}");
-            }
-            Err(Failure::Failed(why)) => {
-                failed += 1;
-                println!("{name}: FAILED: {why}");
-            }
+            Err(Failure::Skipped(why)) => println!("{name}: skipped: {why}"),
+            Err(Failure::Failed(why)) => println!("{name}: FAILED: {why}"),
         }
     }
-    println!("{} passed, {failed} failed, {skipped} skipped", ends.len() - failed - skipped);
+    let passed = ends.iter().filter(|(_, end)| end.is_ok()).count();
+    let failed = ends.iter().filter(|(_, end)| matches!(end, Err(Failure::Failed(_)))).count();
+    println!("{passed} passed, {failed} failed, {} skipped", ends.len() - passed - failed);
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

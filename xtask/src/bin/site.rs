@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::fmt::Write;
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
@@ -28,44 +29,30 @@ const POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"def
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-fn main() -> ExitCode {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace");
+fn main() -> Result<ExitCode> {
+    let root = &Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
     let has_target = Command::new("rustup").args(["target", "add", TARGET]).status();
     if !has_target.is_ok_and(|status| status.success()) {
         eprintln!("Rust's target {TARGET} cannot be installed");
-        return ExitCode::from(SKIPPED);
+        return Ok(ExitCode::from(SKIPPED));
     }
-    let site = root.join("target/site");
+    let site = &root.join("target/site");
     let is_test = std::env::args().nth(1).is_some_and(|argument| argument == "test");
-    match make(root, &site, is_test) {
-        Ok(()) => {
-            println!("{} is made: any web server can serve it", site.display());
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
-}
 
-fn make(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     if site.exists() {
         fs::remove_dir_all(site)?;
     }
     fs::create_dir_all(site)?;
     program(root, site, is_test)?;
-    for folder in ["sim-cli/answers/src/page", "xtask/site"] {
-        for path in files(&root.join(folder))? {
-            if ["css", "js"].iter().any(|end| path.extension() == Some(end.as_ref())) {
-                fs::copy(&path, site.join(path.file_name().expect("a file")))?;
-            }
-        }
+    for path in files(root, &["sim-cli/answers/src/page", "xtask/site"], ["css", "js"])? {
+        fs::copy(root.join(&path), site.join(path.file_name().expect("a file")))?;
     }
     let page = fs::read_to_string(root.join("sim-cli/answers/src/page/page.html"))?;
     let page = page.replace("<script src=\"program.js\">", ENGINE).replace("<title>", POLICY);
     fs::write(site.join("index.html"), page)?;
-    Pages::new(root, site)?.write()
+    Pages { root, site, paths: files(root, &FOLDERS, ["md", "ipynb"])? }.write()?;
+    println!("{} is made: any web server can serve it", site.display());
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The program, packed, and what unpacks it: gzip, which browsers have, leaves it a third larger.
@@ -109,11 +96,15 @@ fn run(folder: &Path, command: &str) -> Result<()> {
     }
 }
 
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
-    let mut files = entries.collect::<Result<Vec<_>>>()?;
-    files.retain(|path| path.is_file());
-    files.sort();
+/// The files in these folders that end so, as paths from the root.
+fn files(root: &Path, folders: &[&str], endings: [&str; 2]) -> Result<BTreeSet<PathBuf>> {
+    let mut files = BTreeSet::new();
+    for folder in folders {
+        for entry in fs::read_dir(root.join(folder))? {
+            files.insert(Path::new(folder).join(entry?.file_name()));
+        }
+    }
+    files.retain(|path| endings.iter().any(|ending| path.extension() == Some(ending.as_ref())));
     Ok(files)
 }
 
@@ -125,17 +116,12 @@ struct Pages<'a> {
     paths: BTreeSet<PathBuf>,
 }
 
-impl<'a> Pages<'a> {
-    fn new(root: &'a Path, site: &'a Path) -> Result<Self> {
-        let mut paths = BTreeSet::new();
-        for folder in FOLDERS {
-            let found = files(&root.join(folder))?.into_iter();
-            let found = found.filter(|path| {
-                ["md", "ipynb"].iter().any(|end| path.extension() == Some(end.as_ref()))
-            });
-            paths.extend(found.map(|path| path.strip_prefix(root).expect("below it").to_owned()));
-        }
-        Ok(Self { root, site, paths })
+impl Pages<'_> {
+    /// The file that a page names, as a path from the root.
+    fn named(&self, page: &Path, file: &str) -> Result<PathBuf> {
+        let found = self.root.join(page).with_file_name(file).canonicalize();
+        let found = found.map_err(|error| format!("{}: {file}: {error}", page.display()))?;
+        Ok(found.strip_prefix(self.root)?.to_owned())
     }
 
     fn write(&self) -> Result<()> {
@@ -186,11 +172,10 @@ impl<'a> Pages<'a> {
                     events[at] = nothing();
                 }
                 Event::Start(Tag::Image { dest_url, .. }) => {
-                    let image = plain(&path.with_file_name(&**dest_url));
+                    let image = self.named(path, dest_url)?;
                     let copy = self.site.join(&image);
                     fs::create_dir_all(copy.parent().expect("a folder"))?;
-                    fs::copy(self.root.join(&image), copy)
-                        .map_err(|error| format!("{}: {dest_url}: {error}", path.display()))?;
+                    fs::copy(self.root.join(&image), copy)?;
                 }
                 _ => {}
             }
@@ -205,13 +190,8 @@ impl<'a> Pages<'a> {
         if link.contains("://") || link.starts_with('#') {
             return Ok(Some(link.to_owned()));
         }
-        let (file, part) = link
-            .split_once('#')
-            .map_or((link, String::new()), |(file, part)| (file, format!("#{part}")));
-        let path = plain(&from.with_file_name(file));
-        if !self.root.join(&path).exists() {
-            return Err(format!("{}: {link} does not exist", from.display()).into());
-        }
+        let (file, part) = link.split_at(link.find('#').unwrap_or(link.len()));
+        let path = self.named(from, file)?;
         let up = up(from);
         if self.paths.contains(&path) {
             return Ok(Some(format!("{up}{}{part}", address(&path).display())));
@@ -231,27 +211,27 @@ impl<'a> Pages<'a> {
                 continue;
             }
             let code = escaped(&source);
-            body.extend([
-                "<details><summary>Code</summary><pre><code>",
-                &code,
-                "</code></pre></details>\n",
-            ]);
+            writeln!(
+                body,
+                "<details><summary>Code</summary><pre><code>{code}</code></pre></details>"
+            )?;
             for output in cell["outputs"].as_array().into_iter().flatten() {
                 let data = &output["data"];
                 let image = data["image/png"].as_str().map(|image| image.replace('\n', ""));
                 let (table, text) = (joined(&data["text/html"]), joined(&data["text/plain"]));
                 match image {
-                    Some(image) => body.extend([
-                        "<p><img alt=\"\" src=\"data:image/png;base64,",
-                        &image,
-                        "\"></p>\n",
-                    ]),
+                    Some(png) => {
+                        writeln!(
+                            body,
+                            "<p><img alt=\"\" src=\"data:image/png;base64,{png}\"></p>"
+                        )?;
+                    }
                     None if !table.is_empty() => body += &table,
-                    None => body.extend([
-                        "<pre>",
-                        &escaped(&(text + &joined(&output["text"]))),
-                        "</pre>\n",
-                    ]),
+                    None => writeln!(
+                        body,
+                        "<pre>{}</pre>",
+                        escaped(&(text + &joined(&output["text"])))
+                    )?,
                 }
             }
         }
@@ -283,19 +263,6 @@ fn address(page: &Path) -> PathBuf {
 fn up(page: &Path) -> String {
     let folders = page.components().count() - 1;
     if folders == 0 { "./".to_owned() } else { "../".repeat(folders) }
-}
-
-/// A path without `..`.
-fn plain(path: &Path) -> PathBuf {
-    let mut plain = PathBuf::new();
-    for part in path.components() {
-        if part == Component::ParentDir {
-            plain.pop();
-        } else {
-            plain.push(part);
-        }
-    }
-    plain
 }
 
 /// As GitHub names headings.
