@@ -19,7 +19,7 @@ mod validate; // lbsim validate
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser};
 use lbsim_answers::output::{EXIT_BAD_INPUT, Failure};
 
 use crate::terminal::tell;
@@ -27,21 +27,15 @@ use crate::terminal::tell;
 /// A simulator of distributed load balancers: each one selects servers from its own, outdated view
 #[derive(Parser)]
 #[command(name = "lbsim", version, max_term_width = 100)]
-struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
 enum Command {
-    /// Write a scenario file for your own fleet
-    New(new::NewArgs),
-    /// Write a scenario file from the access logs and the proxy configuration of your fleet
-    Import(import::ImportArgs),
-    /// Simulate a scenario with all its policies and replications
-    Run(run::RunArgs),
     /// Find out what breaks your fleet, and which line of its load balancer's configuration helps
     Drill(drill::DrillArgs),
+    /// Write a scenario file from the access logs and the proxy configuration of your fleet
+    Import(import::ImportArgs),
+    /// Write a scenario file for your own fleet
+    New(new::NewArgs),
+    /// Simulate a scenario with all its policies and replications
+    Run(run::RunArgs),
     /// Run an accident on your own load balancer, with its own configuration, beside the simulation
     Prove(prove::ProveArgs),
     /// Show a scenario in the browser: change its load, break a server, compare two policies
@@ -63,13 +57,13 @@ enum Command {
 pub fn run() -> ExitCode {
     let matches = command().try_get_matches();
     let args = matches.and_then(|matches| {
-        Args::from_arg_matches(&matches).map_err(|wrong| wrong.format(&mut command()))
+        Command::from_arg_matches(&matches).map_err(|wrong| wrong.format(&mut command()))
     });
     let args = match args {
         Ok(args) => args,
         Err(wrong) => return explain(&wrong),
     };
-    let done = match args.command {
+    let done = match args {
         Command::New(args) => new::new(&args),
         Command::Import(args) => import::import(args),
         Command::Run(args) => run::run(&args),
@@ -88,7 +82,7 @@ pub fn run() -> ExitCode {
 
 /// The command line. `help.txt` has examples of each command.
 fn command() -> clap::Command {
-    with_sections(Args::command())
+    with_sections(Command::command())
 }
 
 /// Adds the examples of a command and of those below it, and the exit codes.
@@ -143,7 +137,7 @@ mod tests {
                 "fleet.toml" | "my-sweep.toml" | "out/quickstart" => "quickstart",
                 word => word,
             });
-            let parsed = Args::try_parse_from(words);
+            let parsed = Command::try_parse_from(words);
             assert!(parsed.is_ok(), "{example}: {:?}", parsed.err());
         }
     }
