@@ -13,29 +13,23 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Whether it may be gone later, as a full disk may.
     pub fn is_temporary(&self) -> bool {
-        match self {
-            Self::Io { source, .. } => may_pass(source.kind()),
-            Self::Refused(_) => false,
-        }
+        use io::ErrorKind as Kind;
+        let Self::Io { source, .. } = self else { return false };
+        !matches!(
+            source.kind(),
+            Kind::NotFound
+                | Kind::PermissionDenied
+                | Kind::AlreadyExists
+                | Kind::NotADirectory
+                | Kind::IsADirectory
+                | Kind::ReadOnlyFilesystem
+                | Kind::InvalidInput
+                | Kind::InvalidFilename
+                | Kind::Unsupported
+        )
     }
-}
-
-/// Whether an error of the system may be gone later, as a full disk may.
-pub fn may_pass(kind: io::ErrorKind) -> bool {
-    use io::ErrorKind as Kind;
-    !matches!(
-        kind,
-        Kind::NotFound
-            | Kind::PermissionDenied
-            | Kind::AlreadyExists
-            | Kind::NotADirectory
-            | Kind::IsADirectory
-            | Kind::ReadOnlyFilesystem
-            | Kind::InvalidInput
-            | Kind::InvalidFilename
-            | Kind::Unsupported
-    )
 }
 
 /// Turns an error of the system into one that says what was tried.

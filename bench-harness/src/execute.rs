@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use sim_core::base::time::{Nanos, seconds};
-use sim_core::config::{Arrivals, Fanout, Scenario, TraceConfig};
+use sim_core::config::{Arrivals, Scenario, TraceConfig};
 use sim_core::engine::simulation::{Options, RunError, Simulation};
 use sim_core::model::arrivals::TraceSource;
 use sim_core::model::result::{Frame, RunResult};
@@ -102,10 +102,7 @@ impl Job {
         let rate = Some(scenario.arrivals_per_s()).filter(|rate| !rate.is_nan());
         let lasts_s = scenario.lasts_s(rate.unwrap_or(0.0), 1.0);
         let requests = rate.map_or(TRACE_REQUESTS, |rate| rate * lasts_s);
-        let receivers = match heartbeat.fanout {
-            Fanout::All => nodes.count,
-            Fanout::Random(count) | Fanout::Home(count) => count,
-        };
+        let receivers = scenario.heartbeat_receivers();
         let servers = f64::from(scenario.planned_count());
         let heartbeats = servers * f64::from(receivers) * lasts_s / seconds(heartbeat.interval_ns);
         let busy_ticks = (lasts_s / seconds(engine.tick_ns)).min(requests * TICKS_OF_REQUEST);
@@ -236,10 +233,7 @@ impl Executor {
         let mut goes_on = true;
         while goes_on {
             goes_on = simulation.advance()?;
-            let is_wanted = match &mut frames {
-                Some(frames) => (frames.each)(simulation.take_frames()),
-                None => true,
-            };
+            let is_wanted = frames.as_mut().is_none_or(|to| (to.each)(simulation.take_frames()));
             if !is_wanted || self.stop.load(Relaxed) {
                 return Ok(None);
             }

@@ -48,19 +48,18 @@ pub fn samples(folder: &str) -> impl Iterator<Item = Sample> {
     })
 }
 
-/// A question of a user, and the scenarios inside the program that answer it.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Question {
-    pub text: String,
-    pub samples: Vec<String>,
-}
-
-/// All scenarios inside the program by question, as `data/samples.toml` says.
-pub fn questions() -> Vec<Question> {
-    let mut file: BTreeMap<String, Vec<Question>> =
-        toml::from_str(text("samples.toml")).expect("questions");
-    file.remove("question").unwrap_or_default()
+/// All scenarios inside the program, by the question of a user that they answer, as `data/samples.toml` says.
+pub fn questions() -> Vec<(String, Vec<Sample>)> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Question {
+        text: String,
+        samples: Vec<String>,
+    }
+    let file: BTreeMap<String, Vec<Question>> = toml::from_str(text("samples.toml")).expect("TOML");
+    let named = |name: &String| samples(SCENARIOS).find(|one| one.name == name).expect(name);
+    let questions = file.into_values().flatten();
+    questions.map(|one| (one.text, one.samples.iter().map(named).collect())).collect()
 }
 
 /// The path of a sample, for the functions below.
@@ -99,8 +98,7 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read + Send + Sync>> {
         }
     }
     let found = DATA.iter().find(|(known, _)| Path::new(known) == plain);
-    found
-        .map_or_else(|| Err(io::ErrorKind::NotFound.into()), |(_, bytes)| Ok(Box::new(*bytes) as _))
+    Ok(Box::new(found.ok_or(io::ErrorKind::NotFound)?.1))
 }
 
 pub fn read(path: &Path) -> io::Result<String> {
@@ -220,12 +218,10 @@ pub fn is_unfinished(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED))
 }
 
-/// Removes the unfinished files of processes that have ended: their locks end with them. On systems without locks they stay.
-pub fn remove_abandoned(folder: &Path) {
-    for path in list(folder).unwrap_or_default() {
-        if is_unfinished(&path)
-            && OpenOptions::new().write(true).open(&path).is_ok_and(|file| file.try_lock().is_ok())
-        {
+/// Removes those of these files whose processes have ended: their locks end with them. On systems without locks they stay.
+pub fn remove_abandoned<'p>(paths: impl Iterator<Item = &'p PathBuf>) {
+    for path in paths {
+        if OpenOptions::new().write(true).open(path).is_ok_and(|file| file.try_lock().is_ok()) {
             let _ = fs::remove_file(path);
         }
     }

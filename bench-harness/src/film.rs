@@ -15,7 +15,7 @@
 use std::io::{self, BufWriter, Write};
 use std::panic::resume_unwind;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::mpsc::sync_channel;
 use std::thread::{self, ScopedJoinHandle};
 
 use serde_json::{Value, json};
@@ -102,10 +102,20 @@ pub fn write(film: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io
     let mut out = BufWriter::with_capacity(1 << 16, out);
     writeln!(out, "{}", header(film.scenario, film.toml))?;
     out.flush()?;
-    let results = match film.run {
-        Some(policy) => vec![write_run(film, executor, policy, &mut out)?],
-        None => write_runs(film, executor, &mut out)?,
+    let together = TOGETHER * if film.run.is_some() { 1 } else { runs(film.scenario) };
+    let (mut written, mut number) = (Ok(()), 0);
+    let mut write = |frame: Vec<u8>| {
+        number += 1;
+        let is_last = number % together == 0;
+        written = out.write_all(&frame).and_then(|()| if is_last { out.flush() } else { Ok(()) });
+        written.is_ok()
     };
+    let results = match film.run {
+        // On this thread: browsers have no others.
+        Some(policy) => vec![simulate(film, executor, policy, &mut write)],
+        None => simulate_all(film, executor, &mut write),
+    };
+    written?;
     let stopped = || "a newer film has taken its place".to_owned();
     let results = results.into_iter().collect::<Result<Option<Vec<_>>, _>>();
     let results = results.map_err(|error| error.to_string());
@@ -119,13 +129,11 @@ pub fn write(film: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io
 
 /// What a policy gives; `None`: it was stopped.
 type Ended = Result<Option<Value>, RunError>;
+/// Gets the frames of a run; false ends it.
+type EachFrame<'a> = dyn FnMut(Vec<u8>) -> bool + Send + 'a;
 
-/// Each policy has a thread.
-fn write_runs(
-    film: &Film<'_>,
-    executor: &Executor,
-    out: &mut impl Write,
-) -> io::Result<Vec<Ended>> {
+/// Each policy has a thread. `each` gets their frames in turns, until one has no more.
+fn simulate_all(film: &Film<'_>, executor: &Executor, each: &mut EachFrame<'_>) -> Vec<Ended> {
     thread::scope(|scope| {
         let runs = (0..runs(film.scenario)).map(|policy| {
             let (sender, frames) = sync_channel(AHEAD);
@@ -133,52 +141,19 @@ fn write_runs(
             (frames, scope.spawn(move || simulate(film, executor, policy, &mut send)))
         });
         let (frames, runs): (Vec<_>, Vec<_>) = runs.unzip();
-        copy(frames, out)?;
+        while frames.iter().all(|run| run.recv().is_ok_and(&mut *each)) {}
+        // Without receivers, the other runs end too.
+        drop(frames);
         let runs = runs.into_iter().map(ScopedJoinHandle::join);
-        Ok(runs.map(|run| run.unwrap_or_else(|panic| resume_unwind(panic))).collect())
+        runs.map(|run| run.unwrap_or_else(|panic| resume_unwind(panic))).collect()
     })
 }
 
-/// On this thread: browsers have no others.
-fn write_run(
-    film: &Film<'_>,
-    executor: &Executor,
-    policy: usize,
-    out: &mut (impl Write + Send),
-) -> io::Result<Ended> {
-    let (mut written, mut number) = (Ok(()), 0);
-    let mut write = |frame: Vec<u8>| {
-        number += 1;
-        written = out.write_all(&frame);
-        if written.is_ok() && number % TOGETHER == 0 {
-            written = out.flush();
-        }
-        written.is_ok()
-    };
-    let result = simulate(film, executor, policy, &mut write);
-    written.map(|()| result)
-}
-
-/// Writes the frames of all runs in turns until one has no more. Then the receivers are gone, so the others end too.
-fn copy(runs: Vec<Receiver<Vec<u8>>>, out: &mut impl Write) -> io::Result<()> {
-    for number in 1.. {
-        for run in &runs {
-            let Ok(frame) = run.recv() else { return Ok(()) };
-            out.write_all(&frame)?;
-        }
-        if number % TOGETHER == 0 {
-            out.flush()?;
-        }
-    }
-    Ok(())
-}
-
-/// Runs a policy. `each` gets its frames; false ends the run.
 fn simulate(
     film: &Film<'_>,
     executor: &Executor,
     policy: usize,
-    each: &mut (dyn FnMut(Vec<u8>) -> bool + Send),
+    each: &mut EachFrame<'_>,
 ) -> Ended {
     let Film { scenario, traces, .. } = *film;
     let job = Job::new(scenario);

@@ -29,7 +29,7 @@ use sim_core::report::results::{Inputs, Point, Results, Run};
 
 use crate::error::{StoreError, failed};
 use crate::files::{self, is_unfinished, remove_abandoned, write_whole};
-use crate::journal::{JOURNAL, remove_ended};
+use crate::journal::JOURNAL;
 use crate::memory;
 use crate::runs::Runs;
 use crate::sweep::identity::{COMMIT, ENGINE};
@@ -169,9 +169,9 @@ pub fn write(
     }
     // The details of a scenario are large. Those of a sweep are small and may have taken days.
     if results.inputs.sweep.is_none() {
-        remove_ended(&runs.foreign);
+        remove_abandoned(runs.foreign.iter());
     }
-    remove_abandoned(folder);
+    remove_abandoned(files::list(folder).unwrap_or_default().iter().filter(|p| is_unfinished(p)));
     files::sync(folder).map_err(failed("flush", folder))
 }
 
@@ -217,31 +217,26 @@ fn tag(policy: &str) -> String {
     policy.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_")
 }
 
-fn details(results: &Results) -> impl Iterator<Item = (&Point, &RunResult)> {
-    results.points.iter().flat_map(|point| point.details().map(move |run| (point, run)))
-}
-
 /// Name and cells of the column of an axis. Rates in one unit are numbers: the name then ends with the unit.
-fn axis(results: &Results, axis: usize) -> (String, Vec<String>) {
-    let texts = results.points.iter().map(|point| &point.values[axis]);
+fn axis(key: &str, texts: Vec<String>) -> (String, Vec<String>) {
     let number = |text: &String| match parse_rate(text).ok()? {
         RawRate::Percent(percent) => Some(("_percent", percent.to_string())),
         RawRate::PerSecond(rate) => Some(("_per_s", rate.to_string())),
     };
-    let rates: Option<(Vec<&str>, Vec<String>)> = texts.clone().map(number).collect();
-    let key = results.axes[axis].clone();
+    let rates: Option<(Vec<&str>, Vec<String>)> = texts.iter().map(number).collect();
     match rates {
         Some((units, numbers)) if units.iter().all(|unit| *unit == units[0]) => {
-            (key + units[0], numbers)
+            (key.to_owned() + units[0], numbers)
         }
-        _ => (key, texts.cloned().collect()),
+        _ => (key.to_owned(), texts),
     }
 }
 
 /// The axes that have columns: `seed` has one anyway.
 fn axes(results: &Results) -> Vec<(String, Vec<String>)> {
-    let is_column = |number: &usize| RUN_KEYS.iter().all(|key| key.name != results.axes[*number]);
-    (0..results.axes.len()).filter(is_column).map(|number| axis(results, number)).collect()
+    let texts = |number: usize| results.points.iter().map(|p| p.values[number].clone()).collect();
+    let columns = results.axes.iter().enumerate().filter(|(_, key)| *key != "seed");
+    columns.map(|(number, key)| axis(key, texts(number))).collect()
 }
 
 fn header<'a>(
@@ -316,11 +311,10 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     for (number, point) in results.points.iter().enumerate() {
         let Some(other) = point.baseline.filter(|other| *other != number) else { continue };
         let baseline = &results.points[other];
-        let finished = |run: &&Run| run.outcome.is_ok();
-        let others: BTreeSet<u32> =
-            baseline.runs.iter().filter(finished).map(|run| run.replication).collect();
-        let pairs = point.runs.iter().filter(finished);
-        let pairs = pairs.filter(|run| others.contains(&run.replication)).count();
+        let finished = |point: &Point| -> BTreeSet<u32> {
+            point.runs.iter().filter(|run| run.outcome.is_ok()).map(|run| run.replication).collect()
+        };
+        let pairs = finished(point).intersection(&finished(baseline)).count();
         let start = [number.to_string(), other.to_string()].into_iter();
         let start = start.chain(axes.iter().map(|(_, cells)| cells[number].clone()));
         let values = metrics.iter().flat_map(|metric| {
@@ -338,7 +332,7 @@ fn parts_csv(results: &Results, table: PartTable, out: &mut dyn Write) -> io::Re
     let mut csv = csv::Writer::from_writer(out);
     let keys = PART_KEYS.iter().map(|key| key.name);
     csv.write_record(keys.chain(columns.iter().map(|column| column.name)))?;
-    for (point, run) in details(results) {
+    for (point, run) in results.points.iter().flat_map(|p| p.details().map(move |run| (p, run))) {
         let keys = [point.policy.clone(), run.replication.to_string()];
         for part in 0..parts(run) {
             let values =
@@ -374,11 +368,8 @@ fn write_latencies(point: &Point, run: &RunResult, mut out: &mut dyn Write) -> i
 }
 
 fn interval_cells(interval: Option<&Interval>) -> [String; 3] {
-    [
-        cell(interval.map(|interval| interval.mean)),
-        cell(interval.and_then(Interval::low)),
-        cell(interval.and_then(Interval::high)),
-    ]
+    let mean = interval.map(|interval| interval.mean);
+    [mean, interval.and_then(Interval::low), interval.and_then(Interval::high)].map(cell)
 }
 
 /// The shortest text that reads back as the same number; nothing for an unknown one.
@@ -390,8 +381,6 @@ fn cell(value: Option<f64>) -> String {
 mod tests {
     use std::sync::Barrier;
     use std::thread;
-
-    use sim_core::report::results::example;
 
     use super::*;
 
@@ -422,9 +411,7 @@ mod tests {
             (&["20ms", "1s"], "", "20ms 1s"),
             (&["10", "0"], "", "10 0"),
         ] {
-            let points = values.iter().map(|value| example("random", &[value], &[])).collect();
-            let results = Results { axes: vec!["a.b".to_owned()], points, ..Results::default() };
-            let (name, found) = axis(&results, 0);
+            let (name, found) = axis("a.b", values.iter().map(ToString::to_string).collect());
             assert_eq!((name, found.join(" ")), (format!("a.b{suffix}"), cells.to_owned()));
         }
     }

@@ -86,11 +86,3 @@ pub fn read(path: &Path, mut each: impl FnMut(&str, &str)) -> Result<(), StoreEr
     }
     Ok(())
 }
-
-pub fn remove_ended(paths: &[PathBuf]) {
-    for path in paths {
-        if File::open(path).is_ok_and(|file| file.try_lock().is_ok()) {
-            let _ = fs::remove_file(path);
-        }
-    }
-}

@@ -17,14 +17,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// About the least memory that a waiting request takes [bytes]; the most is three times that.
 const REQUEST_BYTES: u64 = 100;
 
+#[derive(Default)]
 pub struct MemoryWatch {
-    looked: Instant,
-}
-
-impl Default for MemoryWatch {
-    fn default() -> Self {
-        Self { looked: Instant::now() }
-    }
+    looked: Option<Instant>,
 }
 
 impl MemoryWatch {
@@ -36,10 +31,10 @@ impl MemoryWatch {
         scenario: &Scenario,
         running: u64,
     ) -> Result<(), RunError> {
-        if self.looked.elapsed() < INTERVAL {
+        if self.looked.get_or_insert_with(Instant::now).elapsed() < INTERVAL {
             return Ok(());
         }
-        self.looked = Instant::now();
+        self.looked = None;
         let Some((used, memory)) = memory::used_bytes().zip(Memory::now()) else { return Ok(()) };
         // As [`crate::execute::Executor`] plans, runs may take four fifths of what they can get.
         if used / 4 <= memory.free_bytes {

@@ -1,11 +1,12 @@
 //! `bench-harness speed`: what a request costs, for a grid of servers, load balancers, policies and
 //! threads. Each row is measured in a process of its own, so that its peak memory is that of one run.
 
+#![expect(clippy::disallowed_types, reason = "speed is measured against the wall clock")]
+
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-#[expect(clippy::disallowed_types, reason = "speed is measured against the wall clock")]
 use std::time::Instant;
 
 use bench_harness::execute::on_threads;
@@ -100,7 +101,6 @@ impl SpeedArgs {
 }
 
 impl Run {
-    #[expect(clippy::disallowed_types, reason = "speed is measured against the wall clock")]
     fn measured(&self) -> Result<Self, Failure> {
         if PolicyConfig::called(&self.policy).is_none() {
             return Err(format!("there is no policy {}", self.policy).into());

@@ -4,10 +4,11 @@
 //! here: they are laid over the base scenario, which is then checked.
 
 use sim_core::base::text::distinct;
-use sim_core::config::{ConfigError, Origin};
+use sim_core::config::keys::Key;
+use sim_core::config::{ConfigError, Origin, is_name};
 use sim_core::document::{
-    Entry, Item, Node, Place, Section, SettingsReader, Text, Texts, Value, did_you_mean, join,
-    list, parse_file, segments, text, with_policy,
+    Entry, Item, Node, Place, Section, SettingsReader, Text, Texts, Value, covers, did_you_mean,
+    join, list, parse_file, segments, text, with_policy,
 };
 use sim_core::report::columns::{METRICS, Metric, metric};
 
@@ -103,9 +104,7 @@ impl SweepFile {
     /// What can be read is returned with its errors, so that the errors of the points can be found too.
     pub fn parse(source: &str) -> Checked<(Self, Vec<ConfigError>)> {
         let root = parse_file(source, Text::Overlay)?;
-        let no_files = |_: &str| Err("a sweep file names no files but its base".to_owned());
-        let texts = Texts { overlay: source, ..Texts::default() };
-        let mut reader = SettingsReader::new(&no_files, texts);
+        let mut reader = SettingsReader::new(None, Texts { overlay: source, ..Texts::default() });
         let file = read(&mut reader, &root, source);
         let mut errors = reader.errors;
         for error in &mut errors {
@@ -120,13 +119,18 @@ impl SweepFile {
     }
 }
 
+/// The documentation of all keys.
+pub fn documented() -> Vec<Key> {
+    include_str!("keys.txt").lines().filter(|row| !row.starts_with('#')).map(Key::of_row).collect()
+}
+
 /// An error at a place of the sweep file. The message is `PROBLEM; allowed: VALUES; help: WHAT TO DO`.
 pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: &str) -> ConfigError {
     let span = place.map(|place| place.span.clone());
     ConfigError { origin: Origin::Overlay, span, ..ConfigError::from_message(key, message) }
 }
 
-pub(super) fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile {
+fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile {
     let mut top = Section::root(root);
     let name = top.need(reader, "name", "\"my-sweep\"", name).unwrap_or_default();
     let base = top.need(reader, "base", "\"scenario.toml\"", |reader, item| {
@@ -165,9 +169,8 @@ pub(super) fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -
 
 fn name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     let name = text(reader, item)?;
-    let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     // The results are in `out/NAME`.
-    if name.is_empty() || name.len() > 100 || !name.chars().all(usable) || name.starts_with('.') {
+    if !is_name(&name) || name.starts_with('.') {
         let message =
             "is no name; allowed: 1 to 100 letters, digits, - _ ., not starting with a dot";
         reader.errors.push(sweep_error(&item.path, Some(&item.node.place), message));
@@ -344,11 +347,6 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<Keyed>], settings: &[Ke
     }
 }
 
-/// Whether setting `outer` replaces `inner`.
-pub(super) fn covers(outer: &str, inner: &str) -> bool {
-    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-}
-
 pub(super) fn overlap(a: &str, b: &str) -> bool {
     covers(a, b) || covers(b, a)
 }
@@ -416,5 +414,14 @@ mod tests {
             &["yarp_p2c-2", "finagle_p2c", "random-2"],
         ];
         assert_eq!(file.axes[0].policies.as_ref().expect("labels"), &expected);
+    }
+
+    #[test]
+    fn exactly_the_keys_that_are_read_are_documented() {
+        let (_, errors) = SweepFile::parse("other = 1").expect("TOML");
+        let unknown = errors.into_iter().find(|error| error.key == "other");
+        let read = unknown.and_then(|error| error.allowed).expect("the keys that there are");
+        let documented: Vec<&str> = documented().iter().map(|key| key.path).collect();
+        assert_eq!(read, documented.join(", "));
     }
 }

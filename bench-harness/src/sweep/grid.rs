@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sim_core::base::text::unique;
 use sim_core::config::{ConfigError, Origin};
 use sim_core::document::{Node, did_you_mean, with_policy};
 
@@ -263,13 +264,9 @@ impl<'f> ErrorList<'f> {
             let error = error.allowed(keys.join(", "));
             return vec![ConfigError { fix: did_you_mean(key, &keys), ..error }];
         }
-        let mut known: Vec<&str> = Vec::new();
         let policies = self.policies.iter().filter(|_| key == POLICY);
-        for text in axis.iter().flat_map(|axis| &axis.texts).chain(policies) {
-            if !known.contains(&text.as_str()) {
-                known.push(text);
-            }
-        }
+        let known = axis.iter().flat_map(|axis| &axis.texts).chain(policies);
+        let known = unique(known.map(String::as_str));
         // If no scenario can be made, the policies are not known.
         let is_unknown = |text: &str| !known.is_empty() && !known.contains(&text);
         let unknown = texts.iter().zip(values).filter(|(text, _)| is_unknown(text));

@@ -3,6 +3,7 @@
 use sim_core::base::time::Nanos;
 use sim_core::config::Scenario;
 use sim_core::model::result::{Bin, Outcome, RunResult};
+use sim_core::report::metric;
 
 /// The unit of time of the tables: one mean service [ns].
 pub const SERVICE_NS: Nanos = 10_000_000;
@@ -75,6 +76,11 @@ impl RunView<'_> {
     pub fn window(&self) -> f64 {
         let window = self.scenario.window();
         (window.end - window.start) as f64 / SERVICE_NS as f64
+    }
+
+    /// A metric as users get it; NaN if it is unknown.
+    pub fn metric(&self, name: &str) -> f64 {
+        (metric(name).expect(name).get)(self.scenario, self.result).unwrap_or(f64::NAN)
     }
 
     pub fn share(&self, outcome: Outcome) -> f64 {

@@ -2,12 +2,12 @@
 
 use sim_core::base::latency_table::{bucket_of, highest_of};
 use sim_core::base::time::{SECOND, seconds};
-use sim_core::config::ServerGroup;
 use sim_core::model::result::{Outcome, ServerResult};
 
 use super::experiment::{RunView, SERVICE_NS};
 
 const UNIT: f64 = SERVICE_NS as f64;
+const UNIT_MS: f64 = UNIT / 1e6;
 
 /// NaN if the run has no such value. The number is `at` of the column.
 pub type Measure = fn(&RunView<'_>, f64) -> f64;
@@ -15,8 +15,8 @@ pub type Measure = fn(&RunView<'_>, f64) -> f64;
 /// By the names that `data/oracles/tables.toml` uses.
 pub const MEASURES: &[(&str, Measure)] = &[
     // Requests
-    ("mean_latency", |run, _| mean_latency(run)),
-    ("mean_sojourn", |run, _| mean_latency(run) - run.delay()),
+    ("mean_latency", |run, _| run.metric("latency_ms_mean") / UNIT_MS),
+    ("mean_sojourn", |run, _| run.metric("latency_ms_mean") / UNIT_MS - run.delay()),
     ("sd_sojourn", |run, _| run.result.latency.to_histogram().stdev() / UNIT),
     ("sojourn_p50", |run, _| sojourn(run, 0.5)),
     ("sojourn_p90", |run, _| sojourn(run, 0.9)),
@@ -35,11 +35,7 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("waiting", |run, _| run.sampled(|bin| bin.waiting as f64)),
     // Poisson arrivals see time averages, so this is the share of requests that wait where they wait only if all
     // slots are in use.
-    ("all_busy", |run, _| {
-        let slots = |group: &ServerGroup| u64::from(group.count) * u64::from(group.capacity);
-        let slots: u64 = run.scenario.servers.iter().map(slots).sum();
-        run.sampled(|bin| f64::from(bin.active >= slots))
-    }),
+    ("all_busy", |run, _| run.sampled(|bin| f64::from(bin.active >= run.scenario.slots()))),
     ("busy", |run, _| busy(run)),
     // Slots in use as the load balancer counts them: from the decision to the response.
     ("taken", |run, _| busy(run) + throughput(run) * run.delay()),
@@ -59,9 +55,11 @@ pub const MEASURES: &[(&str, Measure)] = &[
     }),
     ("survival", |run, _| sum(run, |server| server.completed) / sum(run, |server| server.admitted)),
     // Failure detection
-    ("false_suspicions_per_s", |run, _| false_failures(run) / pair_seconds(run)),
-    ("frac_time_suspected", |run, _| false_failure_s(run) / pair_seconds(run)),
-    ("mean_false_suspicion_s", |run, _| false_failure_s(run) / false_failures(run)),
+    ("false_suspicions_per_s", |run, _| false_failures_per_s(run)),
+    ("frac_time_suspected", |run, _| run.metric("false_failure_share")),
+    ("mean_false_suspicion_s", |run, _| {
+        run.metric("false_failure_share") / false_failures_per_s(run)
+    }),
     // Samples are taken just after heartbeats are received, on a grid of quanta: half a quantum too long on average.
     ("mean_age_s", |run, _| {
         let samples: u64 = run.bins().iter().map(|bin| bin.view_samples).sum();
@@ -89,10 +87,6 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("informed_after", informed_after),
 ];
 
-fn mean_latency(run: &RunView<'_>) -> f64 {
-    run.result.latency_sum_ns as f64 / run.result.measured.with_latency() as f64 / UNIT
-}
-
 /// A quantile: the middle of the bucket that it falls into.
 fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
     let Some(highest_ns) = run.result.latency.quantile_ns(quantile) else { return f64::NAN };
@@ -101,16 +95,12 @@ fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
     f64::midpoint(below_ns as f64, highest_of(bucket) as f64) / UNIT - run.delay()
 }
 
-/// By halving the interval of quantiles.
 fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
     let limit_ns = (limit_s * SECOND as f64) as u64;
-    let (mut low, mut high) = (0.0, 1.0);
-    while high - low > 1e-7 {
-        let middle = f64::midpoint(low, high);
-        let is_within = run.result.latency.quantile_ns(middle).is_some_and(|ns| ns <= limit_ns);
-        *(if is_within { &mut low } else { &mut high }) = middle;
-    }
-    low * run.result.latency.count() as f64 / run.result.measured.arrived as f64
+    let histogram = run.result.latency.to_histogram();
+    let within = histogram.iter_recorded().take_while(|step| step.value_iterated_to() <= limit_ns);
+    let count: u64 = within.map(|step| step.count_since_last_iteration()).sum();
+    count as f64 / run.result.measured.arrived as f64
 }
 
 /// By a full server, or by a load balancer that knows that all servers are full.
@@ -143,17 +133,10 @@ fn utilization_of_busiest(run: &RunView<'_>, _: f64) -> f64 {
         / run.window()
 }
 
-fn false_failures(run: &RunView<'_>) -> f64 {
-    run.result.nodes.iter().map(|node| node.detection.false_failures as f64).sum()
-}
-
-fn false_failure_s(run: &RunView<'_>) -> f64 {
-    run.result.nodes.iter().map(|node| node.detection.false_failure_ns as f64).sum::<f64>() / 1e9
-}
-
-/// Pairs of load balancer and server, times the length of the run [s].
-fn pair_seconds(run: &RunView<'_>) -> f64 {
-    (run.result.servers.len() * run.result.nodes.len()) as f64 * seconds(run.result.end_ns)
+/// Of a pair of load balancer and server.
+fn false_failures_per_s(run: &RunView<'_>) -> f64 {
+    let pairs = run.result.servers.len() * run.result.nodes.len();
+    run.metric("false_failures_total") / pairs as f64 / seconds(run.result.end_ns)
 }
 
 /// Times from crash to detection [s], in order; 0 if the server was suspected already.

@@ -31,8 +31,7 @@ struct Table {
     name: String,
     #[serde(default = "one_way")]
     ways: Vec<String>,
-    #[serde(default = "one")]
-    when: String,
+    when: Option<String>,
     compare: Vec<Column>,
     #[serde(flatten)]
     texts: BTreeMap<String, Text>,
@@ -60,16 +59,9 @@ struct Column {
     rule: String,
     measure: Option<String>,
     known: Option<String>,
-    #[serde(default = "one")]
-    at: String,
-    #[serde(default = "one")]
-    per: String,
-    #[serde(default = "one")]
-    when: String,
-}
-
-fn one() -> String {
-    "1".to_owned()
+    at: Option<String>,
+    per: Option<String>,
+    when: Option<String>,
 }
 
 fn one_way() -> Vec<String> {
@@ -154,10 +146,10 @@ impl Row {
     }
 
     fn targets(&self) -> Vec<Target> {
-        if !self.holds(&self.table.when) {
-            return Vec::new();
-        }
-        let of_row = self.table.compare.iter().filter(|column| self.holds(&column.when));
+        let holds = |when: &Option<String>| when.iter().all(|when| self.holds(when));
+        let or_one = |formula: &Option<String>| self.number(formula.as_deref().unwrap_or("1"));
+        let Table { compare, when, .. } = self.table;
+        let of_row = compare.iter().filter(|column| holds(when) && holds(&column.when));
         let targets = of_row.map(|column| {
             let name = column.name.as_str();
             let cell = |suffix| self.cells.get(&format!("{name}_{suffix}"));
@@ -172,8 +164,8 @@ impl Row {
                 error: cell("se").map_or(0.0, |cell| number(cell)),
                 range: cell("range").map_or(0.0, |cell| number(cell)),
                 measure: of_measure.unwrap_or_else(|| panic!("no measure `{measure}`")).1,
-                at: self.number(&column.at),
-                per: self.number(&column.per),
+                at: or_one(&column.at),
+                per: or_one(&column.per),
             }
         });
         // An empty cell is no target.

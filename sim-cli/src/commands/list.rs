@@ -3,13 +3,13 @@
 use std::fmt::Write;
 use std::process::ExitCode;
 
-use bench_harness::files::{self, Question, SCENARIOS, SWEEPS, Sample};
-use bench_harness::sweep::keys::KEYS as SWEEP_KEYS;
+use bench_harness::files::{self, SCENARIOS, SWEEPS, Sample};
+use bench_harness::sweep;
 use clap::ValueEnum;
-use comfy_table::{ContentArrangement, Table, presets};
-use lbsim_answers::output::Failure;
-use sim_core::config::keys::{FAULTS, KEYS, Key};
-use sim_core::config::{PRESETS, PolicyConfig, Preset, SYSTEMS, Setting, System};
+use comfy_table::ContentArrangement;
+use lbsim_answers::output::{Failure, table};
+use sim_core::config::keys::{KEYS, Key};
+use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, SYSTEMS, Setting, System};
 use sim_core::report::{METRICS, Metric};
 
 use crate::terminal::print;
@@ -85,13 +85,9 @@ fn find(topic: Topic, word: &str) -> (String, String) {
 fn entries(topic: Topic) -> (String, Vec<Entry>) {
     let entries = match topic {
         Topic::Samples => {
-            let questions = files::questions();
-            let of_question = |Question { text, samples }: &Question| {
-                let named =
-                    |name: &String| files::samples(SCENARIOS).find(|sample| sample.name == *name);
-                headed(format!("\n{text}\n"), SCENARIOS, samples.iter().filter_map(named))
-            };
-            let scenarios = questions.iter().flat_map(of_question);
+            let scenarios = files::questions().into_iter().flat_map(|(question, samples)| {
+                headed(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
+            });
             let sweeps = headed("\nlbsim sweep NAME\n".to_owned(), SWEEPS, files::samples(SWEEPS));
             let first = (String::new(), "lbsim run NAME\n".to_owned());
             std::iter::once(first).chain(scenarios).chain(sweeps).collect()
@@ -101,7 +97,7 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
             let custom: Vec<Key> = custom.flat_map(|policy| policy.listed()).collect();
             keys(&KEYS, "").chain(keys(&custom, "")).collect()
         }
-        Topic::SweepKeys => keys(SWEEP_KEYS, "").collect(),
+        Topic::SweepKeys => keys(&sweep::file::documented(), "").collect(),
         Topic::Policies => {
             let policy = |policy: PolicyConfig| {
                 let (name, about) = (policy.name(), policy.about());
@@ -121,7 +117,7 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
             };
             let common = keys(&KEYS, "faults.N.").filter(|(name, _)| !name.contains('.'));
             let common: String = common.map(|(_, text)| text).collect();
-            return (format!("[[faults]]\n{common}"), FAULTS.iter().map(fault).collect());
+            return (format!("[[faults]]\n{common}"), FaultKind::WORDS.iter().map(fault).collect());
         }
         Topic::Metrics => METRICS.iter().map(metric).collect(),
     };
@@ -162,10 +158,9 @@ fn rows(settings: &[Setting]) -> String {
         let key = if since.is_empty() { (*key).to_owned() } else { format!("{key} from {since}") };
         [key, (*value).to_owned(), (*source).to_owned()]
     });
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING);
+    let mut table = table(rows, 0..0);
     table.set_content_arrangement(ContentArrangement::Dynamic).set_width(WIDTH as u16);
-    format!("{}\n", table.add_rows(rows).trim_fmt())
+    format!("{}\n", table.trim_fmt())
 }
 
 const PRESETS_USE: &str = "[policy]\npreset = \"NAME\", or [\"NAME\", \"NAME\"]; \
@@ -184,7 +179,7 @@ fn metric(Metric { name, unit, meaning, better, .. }: &Metric) -> Entry {
 
 /// The keys whose path begins so, called by the rest of it.
 fn keys<'k>(keys: &'k [Key], prefix: &'k str) -> impl Iterator<Item = Entry> + 'k {
-    keys.iter().filter_map(move |Key { path, unit, default, range, meaning, effect }| {
+    keys.iter().filter_map(move |Key { path, unit, default, range, meaning }| {
         let name = path.strip_prefix(prefix)?;
         let default = match *default {
             "" | "required" => (*default).to_owned(),
@@ -195,8 +190,7 @@ fn keys<'k>(keys: &'k [Key], prefix: &'k str) -> impl Iterator<Item = Entry> + '
             "" => String::new(),
             range => format!("  allowed: {range}{unit}"),
         };
-        let about = wrapped(&format!("{meaning} {effect}"));
-        Some((name.to_owned(), format!("{name}  {default}{range}\n{about}")))
+        Some((name.to_owned(), format!("{name}  {default}{range}\n{}", wrapped(meaning))))
     })
 }
 

@@ -11,9 +11,8 @@ use bench_harness::validate::execute::RunSettings;
 use bench_harness::validate::record::{Comparison, read, write};
 use bench_harness::validate::rule::{CONFIDENCE, CONFIDENCE_OF_ALL, Verdict, misses_allowed};
 use bench_harness::validate::table::{Case, Target, cases, table_names};
-use comfy_table::{CellAlignment, Table};
 use indicatif::{ProgressBar, ProgressStyle};
-use lbsim_answers::output::Failure;
+use lbsim_answers::output::{Failure, table};
 use rayon::prelude::*;
 
 use crate::terminal::{self, say, signals};
@@ -106,13 +105,8 @@ fn measure(
 }
 
 fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, Failure> {
-    let mut table = Table::new();
-    table.load_style(comfy_table::presets::NOTHING);
-    table.set_header(["case", "metric", "known", "simulated", "+-", "off", "rule", "verdict"]);
-    for column in table.column_iter_mut().skip(2).take(4) {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
-    for result in results.iter().filter(|result| !args.quiet || result.verdict != Verdict::Pass) {
+    let shown = results.iter().filter(|result| !args.quiet || result.verdict != Verdict::Pass);
+    let rows = shown.map(|result| {
         let off = format!("{:+.2} %", 100.0 * (result.simulated / result.theory - 1.0));
         let verdict = match result.verdict {
             Verdict::Pass => "pass",
@@ -120,7 +114,7 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, Failure
             Verdict::TooWide => "too wide",
             Verdict::NoValue => "no value",
         };
-        table.add_row([
+        [
             result.case.clone(),
             result.metric.clone(),
             format!("{:.5}", result.theory),
@@ -129,8 +123,10 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, Failure
             if result.theory == 0.0 { "-".to_owned() } else { off },
             result.rule.clone(),
             format!("{verdict}{}", if result.round > 1 { " (measured again)" } else { "" }),
-        ]);
-    }
+        ]
+    });
+    let mut table = table(rows, 2..6);
+    table.set_header(["case", "metric", "known", "simulated", "+-", "off", "rule", "verdict"]);
     let count = |is: fn(&Comparison) -> bool| results.iter().filter(|result| is(result)).count();
     let (targets, passed) = (results.len(), count(|result| result.verdict == Verdict::Pass));
     let (missed, repeated) = (count(|r| r.first == Verdict::Miss), count(|r| r.round > 1));

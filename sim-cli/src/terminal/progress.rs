@@ -1,13 +1,13 @@
 //! The progress of simulations on standard error: a bar in a terminal, a few lines in logs and notebooks.
 
+#![expect(clippy::disallowed_types, reason = "progress is about real time, results are not")]
+
 use std::io::{self, IsTerminal as _};
 use std::panic::resume_unwind;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
-#[expect(clippy::disallowed_types, reason = "progress is about real time, results are not")]
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bench_harness::execute::Progress;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -41,7 +41,6 @@ pub fn while_running<T: Send>(
     })
 }
 
-#[expect(clippy::disallowed_types, reason = "progress is about real time, results are not")]
 fn show(progress: &Progress, ended: &Receiver<()>) {
     let bar = ProgressBar::with_draw_target(Some(STEPS), ProgressDrawTarget::hidden());
     let style = ProgressStyle::with_template("{bar:30} {percent}%  {msg}");

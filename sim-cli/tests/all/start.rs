@@ -56,9 +56,10 @@ fn every_sample_says_in_a_line_what_it_shows() {
 
 #[test]
 fn every_scenario_answers_one_question() {
-    let mut found: Vec<String> = files::questions().into_iter().flat_map(|q| q.samples).collect();
+    let found = files::questions().into_iter().flat_map(|(_, samples)| samples);
+    let mut found: Vec<&str> = found.map(|sample| sample.name).collect();
     let mut all: Vec<&str> = files::samples(SCENARIOS).map(|sample| sample.name).collect();
-    found.sort();
+    found.sort_unstable();
     all.sort_unstable();
     assert_eq!(found, all);
 }

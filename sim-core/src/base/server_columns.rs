@@ -41,14 +41,11 @@ impl<T: Clone> ByServer<T> {
     }
 }
 
+#[expect(clippy::len_without_is_empty, reason = "a fleet has servers")]
 impl<T> ByServer<T> {
     #[inline]
     pub const fn len(&self) -> usize {
         self.entries.len()
-    }
-
-    pub const fn is_empty(&self) -> bool {
-        self.entries.is_empty()
     }
 
     #[inline]
@@ -65,11 +62,6 @@ impl<T> ByServer<T> {
     #[inline]
     pub fn place(&self, server: ServerId) -> usize {
         self.places.of(server.0)
-    }
-
-    #[inline]
-    pub fn get(&self, server: ServerId) -> Option<&T> {
-        self.entries.get(self.place(server))
     }
 
     #[inline]

@@ -49,3 +49,14 @@ pub fn distinct<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
     };
     names.map(name).collect()
 }
+
+/// Each once, in the order in which they come first.
+pub fn unique<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
+    let mut found = Vec::new();
+    for one in all {
+        if !found.contains(&one) {
+            found.push(one);
+        }
+    }
+    found
+}

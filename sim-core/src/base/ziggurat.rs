@@ -149,7 +149,7 @@ impl Normal {
         }
     }
 
-    #[inline]
+    #[cfg(test)]
     pub fn draw(self, stream: &mut Stream) -> f64 {
         self.sample(stream.next_u64(), &mut || stream.next_u64())
     }

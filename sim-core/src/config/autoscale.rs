@@ -43,38 +43,30 @@ settings! {
 }
 
 /// Whole percents above 100 are possible too.
-const GROWTH: Special<u32> =
-    Special("", "0% to 10000%", growth, |percent| Written::text(&format!("{percent}%")));
+const GROWTH: Special<u32> = Special("", "0% to 10000%", percent::<0, 10_000>, |percent| {
+    Written::text(&format!("{percent}%"))
+});
 
-fn growth(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
-    let text = if let Value::Text(text) = &item.node.value { &**text } else { "" };
-    let percent = text.strip_suffix('%').and_then(|text| text.trim().parse().ok());
-    let percent = percent.filter(|percent| *percent <= 10_000);
-    if percent.is_none() {
-        reader.refuse(item, "is no share in whole percents").allowed =
-            Some("\"0%\" to \"10000%\"".to_owned());
-    }
-    percent
-}
-
-const PERCENT: Special<u32> =
-    Special("in use", "1% to 100%", percent, |percent| Written::text(&format!("{percent}%")));
+const PERCENT: Special<u32> = Special("in use", "1% to 100%", percent::<1, 100>, |percent| {
+    Written::text(&format!("{percent}%"))
+});
 
 /// Whole percents, as in Kubernetes.
-fn percent(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
+fn percent<const LEAST: u32, const MOST: u32>(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+) -> Option<u32> {
     let (read, meant) = match &item.node.value {
-        Value::Text(text) => {
-            (text.strip_suffix('%').and_then(|text| text.trim().parse().ok()), None)
-        }
-        Value::Whole(number) => (None, *number),
-        Value::Float(share) => (None, Some((share * 100.0).round() as i128)),
+        Value::Text(text) => (text.strip_suffix('%').and_then(|n| n.trim().parse().ok()), None),
+        Value::Whole(number) => (None, number.and_then(|number| number.try_into().ok())),
+        Value::Float(share) if *share >= 0.0 => (None, Some((share * 100.0).round() as u32)),
         _ => (None, None),
     };
-    let read = read.filter(|percent| (1..=100).contains(percent));
+    let [read, meant] = [read, meant].map(|n| n.filter(|n| (LEAST..=MOST).contains(n)));
     if read.is_none() {
         let error = reader.refuse(item, "is no share in whole percents");
-        error.allowed = Some("\"1%\" to \"100%\"".to_owned());
-        error.fix = meant.filter(|n| (1..=100).contains(n)).map(|n| format!("write \"{n}%\""));
+        error.allowed = Some(format!("\"{LEAST}%\" to \"{MOST}%\""));
+        error.fix = meant.map(|n| format!("write \"{n}%\""));
     }
     read
 }

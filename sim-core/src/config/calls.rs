@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Arrivals, FleetBehind, Scenario, ServerGroup};
-use crate::document::kinds::*;
-use crate::document::settings::{Keys, settings};
+use super::{Arrivals, FleetBehind, Scenario, ServerGroup, no_keys};
+use crate::document::prelude::*;
 
 settings! {
     /// A request that has done its own work calls the fleet behind, and keeps its slot until the answer. It needs no processor
@@ -24,9 +23,9 @@ settings! {
         /// was told, as a proxy does: a load balancer in front may ask another one when it is `full`.
         "passes_errors" => passes_errors: bool = false, Flag, "false; true where nothing says what the servers can do";
         /// Mean latency of a call while nothing waits [ns].
-        latency_ns: f64 = 0.0, no_key;
+        latency_ns: f64 = 0.0, no_keys;
         /// Calls that the fleet behind can serve.
-        capacity_per_s: f64 = f64::INFINITY, no_key;
+        capacity_per_s: f64 = f64::INFINITY, no_keys;
     }
 
     #[derive(Copy, Eq)]
@@ -35,9 +34,6 @@ settings! {
         "fail" => Fail;
     }
 }
-
-/// [`CallsConfig::learn`] sets them.
-const fn no_key(_: &mut f64, _: &mut Keys<'_, '_, '_>) {}
 
 impl CallsConfig {
     /// `costs`: of each fleet behind, as [`Scenario::cost_of_calls`] has them.

@@ -17,31 +17,22 @@ settings! {
         /// Mean faults a second of a random campaign (Poisson), each on one target. Higher: more breaks at once.
         "rate" => rate: f64 = 0.5, Rate("faults", "faults/time", "above 0", above(0.0)), "required";
         /// What breaks, each as likely as any other.
-        "kinds" => kinds: Vec<ChaosKind> = vec![ChaosKind::Crash, ChaosKind::Slow],
-            Within("kinds of fault, without add, remove, restart and node_join", Several(OneOf)), "required";
+        "kinds" => kinds: Vec<FaultKind> = ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
+            Within("kinds of fault, without add, remove, restart and node_join", Several(KIND)), "required";
         /// Mean time a fault lasts; exponential. Longer: more breaks at once.
         "for" => for_ns: Nanos = SECOND, INTERVAL;
         /// Seed of the campaign. Another seed is another campaign on the same requests.
         "seed" => seed: Option<u64> = None, optional(Within("0 to 2^64 - 1", count(..))), "seed";
-    }
+        }
+}
 
-    /// A kind of random fault; `single` has its parameters.
-    #[derive(Copy, Eq)]
-    pub enum ChaosKind {
-        "crash" => Crash;
-        "slow" => Slow;
-        "fail_fast" => FailFast;
-        "flap" => Flap;
-        "capacity" => Capacity;
-        "drain" => Drain;
-        "heartbeat_loss" => HeartbeatLoss;
-        "heartbeat_delay" => HeartbeatDelay;
-        "lie" => Lie;
-        "inconsistent" => Inconsistent;
-        "node_crash" => NodeCrash;
-        "node_leave" => NodeLeave;
-        "partition" => Partition;
-    }
+/// The name of a kind of fault that ends by itself. [`single`] has its parameters.
+const KIND: Special<FaultKind> = Special("", "", read_kind, |kind| Written::text(kind.word()));
+
+fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKind> {
+    let kinds = FaultKind::WORDS.iter().filter_map(|word| FaultKind::named(word));
+    let words = kinds.filter(|kind| kind.undone_by().is_none()).map(|kind| kind.word());
+    FaultKind::named(word(reader, item, words)?)
 }
 
 /// The faults of a replication: those of the scenario, then random ones.
@@ -58,13 +49,9 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
         if at_ns >= scenario.duration_ns as f64 {
             return faults;
         }
-        let kind = chaos.kinds[below(&mut stream, chaos.kinds.len() as u32) as usize];
-        let total = match kind {
-            ChaosKind::NodeCrash | ChaosKind::NodeLeave | ChaosKind::Partition => {
-                scenario.nodes.count
-            }
-            _ => scenario.configured_count(),
-        };
+        let kind = &chaos.kinds[below(&mut stream, chaos.kinds.len() as u32) as usize];
+        let total =
+            if kind.hits_servers() { scenario.configured_count() } else { scenario.nodes.count };
         let target = below(&mut stream, total);
         let lasts_ns = exponential.draw(&mut stream) * chaos.for_ns as f64;
         let for_ns = (lasts_ns as Nanos).max(scenario.engine.quantum_ns);
@@ -80,34 +67,36 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
 }
 
 /// `None` if the time or the fleet is too small for this kind.
-fn single(scenario: &Scenario, kind: ChaosKind, target: u32, for_ns: Nanos) -> Option<FaultKind> {
+fn single(scenario: &Scenario, kind: &FaultKind, target: u32, for_ns: Nanos) -> Option<FaultKind> {
     let servers = Targets::Ids(target..target + 1);
     let nodes = servers.clone();
     let heartbeat = &scenario.heartbeat;
     Some(match kind {
-        ChaosKind::Crash => FaultKind::Crash { servers, silent: false, vanish: false },
-        ChaosKind::Slow => FaultKind::Slow { servers, slowdown: Slowdown::Factor(10.0) },
-        ChaosKind::FailFast => FaultKind::FailFast { servers, share: 1.0, passes_checks: false },
-        ChaosKind::Flap => {
+        FaultKind::Crash { .. } => FaultKind::Crash { servers, silent: false, vanish: false },
+        FaultKind::Slow { .. } => FaultKind::Slow { servers, slowdown: Slowdown::Factor(10.0) },
+        FaultKind::FailFast { .. } => {
+            FaultKind::FailFast { servers, share: 1.0, passes_checks: false }
+        }
+        FaultKind::Flap { .. } => {
             let period_ns = for_ns / 5;
             if period_ns < 2 * scenario.engine.quantum_ns {
                 return None;
             }
             FaultKind::Flap { servers, period_ns, up: 0.5, silent: false }
         }
-        ChaosKind::Capacity => FaultKind::Capacity { servers, slots: 1 },
-        ChaosKind::Drain => FaultKind::Drain { servers },
-        ChaosKind::HeartbeatLoss => FaultKind::HeartbeatLoss { servers, share: 0.5 },
-        ChaosKind::HeartbeatDelay => {
+        FaultKind::Capacity { .. } => FaultKind::Capacity { servers, slots: 1 },
+        FaultKind::Drain { .. } => FaultKind::Drain { servers },
+        FaultKind::HeartbeatLoss { .. } => FaultKind::HeartbeatLoss { servers, share: 0.5 },
+        FaultKind::HeartbeatDelay { .. } => {
             FaultKind::HeartbeatDelay { servers, by_ns: heartbeat.failure_timeout_ns }
         }
-        ChaosKind::Lie => FaultKind::Lie { servers, load: 0.1, latency: 0.1 },
-        ChaosKind::Inconsistent => {
+        FaultKind::Lie { .. } => FaultKind::Lie { servers, load: 0.1, latency: 0.1 },
+        FaultKind::Inconsistent { .. } => {
             FaultKind::Inconsistent { servers, what: Inconsistency::Impossible, share: 0.5 }
         }
-        ChaosKind::NodeCrash => FaultKind::NodeCrash { nodes },
-        ChaosKind::NodeLeave => FaultKind::NodeLeave { nodes },
-        ChaosKind::Partition => {
+        FaultKind::NodeCrash { .. } => FaultKind::NodeCrash { nodes },
+        FaultKind::NodeLeave { .. } => FaultKind::NodeLeave { nodes },
+        FaultKind::Partition { .. } => {
             if scenario.nodes.count == 1 {
                 return None;
             }
@@ -116,5 +105,6 @@ fn single(scenario: &Scenario, kind: ChaosKind, target: u32, for_ns: Nanos) -> O
             let all = Targets::Ids(0..scenario.nodes.count);
             FaultKind::Partition { a: side(nodes), b: side(all), one_way: false }
         }
+        _ => return None,
     })
 }

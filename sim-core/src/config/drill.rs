@@ -7,8 +7,6 @@ use toml::Table;
 use super::FaultKind;
 use crate::base::time::{Nanos, SECOND};
 use crate::document::prelude::*;
-use crate::document::reader::Texts;
-use crate::document::toml_tree::{Text as Layer, parse_file};
 
 settings! {
     pub struct DrillConfig {
@@ -32,10 +30,10 @@ settings! {
         "fleet" => fleet: Option<String> = None, optional(Text("the name of a [fleet.NAME]")), "the one in front";
         /// The same as `[[faults]]`, but for the times: `at` counts from the beginning of the accident, and both it and
         /// `for` may be left out.
-        "faults" => faults: Vec<Table> = Vec::new(), Faults, "none";
+        "faults" => faults: Vec<Table> = Vec::new(), FAULTS, "none";
         /// Other keys of the scenario, and their values meanwhile.
         "set" => settings: Vec<(String, String)> = Vec::new(),
-            Brief("", "{ \"workload.timeout\" = \"1s\" }", ByName(AsWritten(""))), "none";
+            Brief("", "{ \"workload.timeout\" = \"1s\" }", ByName(as_written(""))), "none";
         => Self::check;
     }
 }
@@ -61,54 +59,31 @@ impl Accident {
 
 /// The usual accidents. In braces stands what depends on the fleet.
 pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
-    let root = parse_file(include_str!("accidents.toml"), Layer::BuiltIn).expect("TOML");
-    let no_file = |_: &str| Err(String::new());
-    let mut reader = SettingsReader::new(&no_file, Texts::default());
+    let root = Node::built_in(include_str!("accidents.toml"));
+    let mut reader = SettingsReader::default();
     let read = |reader: &mut SettingsReader<'_>, item: &Item<'_>| Tables.read(reader, item);
     let accidents = Section::root(&root).read(&mut reader, "accidents", read);
     accidents.filter(|_| reader.errors.is_empty()).expect("accidents")
 });
 
 /// Faults as they are written: their times may be missing, and words in braces stand for parts of the fleet.
-struct Faults;
+const FAULTS: Special<Vec<Table>> =
+    Special("", "[{ crash = { servers = \"10%\" } }]", read_faults, |all| write_faults(all));
 
-impl Kind<Vec<Table>> for Faults {
-    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Table>> {
-        let text = format!("faults = {}", item.node.value);
-        let faults = text.parse::<Table>().ok()?.remove("faults")?.try_into();
-        let wrong = "is no list of faults";
-        faults.map_err(|_| reader.refuse(item, wrong)).ok()
-    }
+fn read_faults(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Table>> {
+    let faults = item.node.value.to_string().parse::<toml::Value>().ok()?.try_into();
+    faults.map_err(|_| reader.refuse(item, "is no list of faults")).ok()
+}
 
-    fn write(&self, faults: &mut Vec<Table>) -> Written {
-        let list = toml::Value::from(std::mem::take(faults));
-        if list.as_array().is_some_and(Vec::is_empty) {
-            Written::Nothing
-        } else {
-            Written::Value(list.to_string())
-        }
-    }
-
-    fn allowed(&self) -> (&'static str, String) {
-        ("", "[{ crash = { servers = \"10%\" } }]".into())
-    }
+fn write_faults(faults: &[Table]) -> Written {
+    let list = toml::Value::from(faults.to_vec());
+    if faults.is_empty() { Written::Nothing } else { Written::Value(list.to_string()) }
 }
 
 /// Any value, as TOML. What it is laid over says whether it is right.
-pub(super) struct AsWritten(pub &'static str);
-
-impl Kind<String> for AsWritten {
-    fn read(&self, _: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
-        Some(item.node.value.to_string())
-    }
-
-    fn write(&self, value: &mut String) -> Written {
-        Written::Value(value.clone())
-    }
-
-    fn allowed(&self) -> (&'static str, String) {
-        ("", self.0.into())
-    }
+pub(super) fn as_written(range: &'static str) -> Special<String> {
+    let write = |value: &String| Written::Value(value.clone());
+    Special("", range, |_, item| Some(item.node.value.to_string()), write)
 }
 
 #[cfg(test)]

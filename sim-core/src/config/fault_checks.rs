@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::faults::overlap;
 use super::fleet::SERVERS_MAX;
-use super::{ChaosKind, Fault, FaultKind, Scenario, Side, Slowdown};
+use super::{Fault, FaultKind, Scenario, Side, Slowdown};
 use crate::base::time::seconds;
 use crate::document::prelude::*;
 
@@ -172,9 +172,9 @@ fn campaign(scenario: &Scenario, checker: &mut Checker) {
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
     let message = "drain servers that an autoscaler adds and removes; \
                    help: take drain out, or `autoscale` out of the servers";
-    let fine = !(scenario.is_scaled() && chaos.kinds.contains(&ChaosKind::Drain));
+    let fine = !(scenario.is_scaled() && chaos.kinds.iter().any(FaultKind::sets_stage));
     checker.check(fine, "chaos.kinds", &["servers.N.autoscale"], message);
-    if chaos.kinds.contains(&ChaosKind::Partition) {
+    if chaos.kinds.iter().any(|kind| matches!(kind, FaultKind::Partition { .. })) {
         timeout(scenario, "chaos.kinds", checker);
     }
 }

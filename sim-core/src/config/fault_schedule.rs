@@ -4,8 +4,10 @@
 //! start when another ends. Otherwise the order is that of the scenario.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::ops::Range;
 
+use self::ReportChange::{Delay, Inconsistent, Lie, Loss};
 use super::{FaultKind, Inconsistency, Scenario, Side, Slowdown, Targets, all_faults};
 use crate::base::time::Nanos;
 use crate::base::time_grid::Ticks;
@@ -164,49 +166,6 @@ impl Members {
     }
 }
 
-/// What a fault does to servers, and what ends it.
-fn server_changes(kind: &FaultKind) -> Option<(Change, Option<Change>)> {
-    Some(match kind {
-        FaultKind::Crash { silent, vanish, .. } => {
-            (Change::Crash(End::new(*silent, *vanish)), Some(Change::Recover))
-        }
-        FaultKind::Slow { slowdown, .. } => (Change::Slow(*slowdown), Some(Change::Heal)),
-        FaultKind::FailFast { share, passes_checks, .. } => {
-            let (share, passes_checks) = (*share, *passes_checks);
-            (Change::FailFast { share, passes_checks }, Some(Change::Sound))
-        }
-        FaultKind::Capacity { slots, .. } => (Change::Slots(*slots), Some(Change::AllSlots)),
-        FaultKind::Drain { .. } => (Change::Drain, Some(Change::Resume)),
-        // All kinds are named, so that a new one does not compile until it does something.
-        FaultKind::Flap { .. }
-        | FaultKind::Add { .. }
-        | FaultKind::Remove { .. }
-        | FaultKind::Restart { .. }
-        | FaultKind::HeartbeatLoss { .. }
-        | FaultKind::HeartbeatDelay { .. }
-        | FaultKind::Lie { .. }
-        | FaultKind::Inconsistent { .. }
-        | FaultKind::NodeCrash { .. }
-        | FaultKind::NodeLeave { .. }
-        | FaultKind::NodeJoin { .. }
-        | FaultKind::Partition { .. } => return None,
-    })
-}
-
-/// What a fault does to heartbeats, and what ends it.
-fn report_changes(kind: &FaultKind) -> Option<(ReportChange, ReportChange)> {
-    use ReportChange::{Delay, Inconsistent, Lie, Loss};
-    Some(match kind {
-        FaultKind::HeartbeatLoss { share, .. } => (Loss(*share), Loss(0.0)),
-        FaultKind::HeartbeatDelay { by_ns, .. } => (Delay(*by_ns), Delay(0)),
-        FaultKind::Lie { load, latency, .. } => (Lie(Some([*load, *latency])), Lie(None)),
-        FaultKind::Inconsistent { what, share, .. } => {
-            (Inconsistent(Some((*what, *share))), Inconsistent(None))
-        }
-        _ => return None,
-    })
-}
-
 /// Servers in the order of their restarts: those of several zones take turns, as in a deployment.
 fn in_turn(scenario: &Scenario, hit: &[Range<u32>]) -> Vec<u32> {
     let (zones, mut turns) = (scenario.server_zones(), BTreeMap::<&str, u32>::new());
@@ -249,17 +208,10 @@ impl Stop {
 
     /// `begin`: the change that announces it.
     fn put(&self, drafts: &mut Vec<Draft<Change>>, span: &Span<'_>, begin: Change) {
-        Span { end_ns: Some(self.ends_ns), ..*span }.put(drafts, begin, Some(self.end));
+        Span { end_ns: Some(self.ends_ns), ..*span }.put(drafts, begin, self.end);
         if let Some(told_ns) = self.told_ns.filter(|told_ns| *told_ns < self.ends_ns) {
             span.at(drafts, told_ns, true, Change::Stop);
         }
-    }
-}
-
-impl FaultKind {
-    /// Whether it changes nothing but heartbeats.
-    pub fn is_of_heartbeats(&self) -> bool {
-        report_changes(self).is_some()
     }
 }
 
@@ -278,26 +230,45 @@ impl Plan {
             let hit = fault.hit(scenario, number);
             let end_ns = fault.for_ns.map(|for_ns| fault.at_ns.saturating_add(for_ns));
             let span = Span { ticks, hit: &hit, at_ns: fault.at_ns, end_ns };
-            if let Some((start, end)) = server_changes(&fault.kind) {
-                span.put(&mut servers, start, end);
-            }
-            if let Some((start, end)) = report_changes(&fault.kind) {
-                span.put(&mut reports, start, Some(end));
-            }
+            // All kinds are named, so that a new one does not compile until it does something.
             match &fault.kind {
-                FaultKind::Flap { period_ns, up, silent, .. } => {
-                    let down_ns = (*period_ns as f64 * (1.0 - up)) as Nanos;
-                    let last_ns = end_ns.unwrap_or(limit_ns).min(limit_ns);
-                    let mut at_ns = fault.at_ns;
-                    while at_ns < last_ns {
-                        let up_ns = (at_ns + down_ns).min(end_ns.unwrap_or(Nanos::MAX));
-                        let cycle = Span { at_ns, end_ns: Some(up_ns), ..span };
-                        let crash = Change::Crash(End::new(*silent, false));
-                        // The last cycle may end before the next quantum.
-                        if ticks.quantum_from(up_ns) > ticks.quantum_from(at_ns) {
-                            cycle.put(&mut servers, crash, Some(Change::Recover));
-                        }
-                        at_ns += period_ns;
+                &FaultKind::Crash { silent, vanish, .. } => {
+                    span.put(
+                        &mut servers,
+                        Change::Crash(End::new(silent, vanish)),
+                        Change::Recover,
+                    );
+                }
+                &FaultKind::Slow { slowdown, .. } => {
+                    span.put(&mut servers, Change::Slow(slowdown), Change::Heal);
+                }
+                &FaultKind::FailFast { share, passes_checks, .. } => {
+                    span.put(
+                        &mut servers,
+                        Change::FailFast { share, passes_checks },
+                        Change::Sound,
+                    );
+                }
+                &FaultKind::Capacity { slots, .. } => {
+                    span.put(&mut servers, Change::Slots(slots), Change::AllSlots);
+                }
+                FaultKind::Drain { .. } => span.put(&mut servers, Change::Drain, Change::Resume),
+                &FaultKind::HeartbeatLoss { share, .. } => {
+                    span.put(&mut reports, Loss(share), Loss(0.0));
+                }
+                &FaultKind::HeartbeatDelay { by_ns, .. } => {
+                    span.put(&mut reports, Delay(by_ns), Delay(0));
+                }
+                &FaultKind::Lie { load, latency, .. } => {
+                    span.put(&mut reports, Lie(Some([load, latency])), Lie(None));
+                }
+                &FaultKind::Inconsistent { what, share, .. } => {
+                    span.put(&mut reports, Inconsistent(Some((what, share))), Inconsistent(None));
+                }
+                &FaultKind::Flap { period_ns, up, silent, .. } => {
+                    let crash = Change::Crash(End::new(silent, false));
+                    for cycle in span.cycles(period_ns, up, limit_ns) {
+                        cycle.put(&mut servers, crash, Change::Recover);
                     }
                 }
                 FaultKind::Remove { grace_ns, .. } => {
@@ -321,10 +292,10 @@ impl Plan {
                 }
                 FaultKind::Add { .. } => span.at(&mut servers, fault.at_ns, false, Change::Join),
                 FaultKind::NodeCrash { .. } => {
-                    span.put(&mut nodes, NodeChange::Crash, Some(NodeChange::Recover));
+                    span.put(&mut nodes, NodeChange::Crash, NodeChange::Recover);
                 }
                 FaultKind::NodeLeave { .. } => {
-                    span.put(&mut nodes, NodeChange::Leave, Some(NodeChange::Join));
+                    span.put(&mut nodes, NodeChange::Leave, NodeChange::Join);
                 }
                 FaultKind::NodeJoin { .. } => {
                     span.at(&mut nodes, fault.at_ns, false, NodeChange::Join);
@@ -342,7 +313,6 @@ impl Plan {
                         Some(PlannedCut { quantum, partition, begins })
                     }));
                 }
-                _ => {}
             }
         }
         links.sort_by_key(|cut| (cut.quantum, cut.begins));
@@ -402,9 +372,22 @@ struct Span<'a> {
 }
 
 impl Span<'_> {
-    fn put<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, start: C, end: Option<C>) {
+    /// The times in which flapping servers are down.
+    fn cycles(self, period_ns: Nanos, up: f64, limit_ns: Nanos) -> impl Iterator<Item = Self> {
+        let (down_ns, end_ns) =
+            ((period_ns as f64 * (1.0 - up)) as Nanos, self.end_ns.unwrap_or(Nanos::MAX));
+        let starts = successors(Some(self.at_ns), move |at_ns| Some(at_ns + period_ns));
+        starts.take_while(move |at_ns| *at_ns < end_ns.min(limit_ns)).filter_map(move |at_ns| {
+            let up_ns = (at_ns + down_ns).min(end_ns);
+            // The last cycle may end before the next quantum.
+            let lasts = self.ticks.quantum_from(up_ns) > self.ticks.quantum_from(at_ns);
+            lasts.then_some(Self { at_ns, end_ns: Some(up_ns), ..self })
+        })
+    }
+
+    fn put<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, start: C, end: C) {
         self.at(drafts, self.at_ns, true, start);
-        if let (Some(end_ns), Some(end)) = (self.end_ns, end) {
+        if let Some(end_ns) = self.end_ns {
             self.at(drafts, end_ns, false, end);
         }
     }

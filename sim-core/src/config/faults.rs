@@ -289,6 +289,11 @@ impl FaultKind {
         matches!(self, Self::Add { .. }) || self.hits_servers() && !self.is_of_heartbeats()
     }
 
+    /// Whether it changes nothing but heartbeats.
+    pub fn is_of_heartbeats(&self) -> bool {
+        matches!(self.changes(), Some(("loss" | "delay" | "truth" | "sense", _)))
+    }
+
     /// Whether it decides when servers take requests.
     pub(super) fn sets_stage(&self) -> bool {
         self.changes().is_some_and(|(aspect, _)| aspect == "stage")

@@ -2,12 +2,8 @@
 
 use std::ops::Range;
 
-use super::autoscale::Autoscale;
-use super::calls;
-use super::conduct::Conduct;
-use super::faults::FaultKind;
-use super::scenario::Scenario;
-use super::zones::{ByZone, Parts, Total, TrafficShift, TrafficWeights, Weights};
+use super::zones::{Parts, Total, Weights};
+use super::*;
 use crate::base::time::{MICROSECOND, Nanos, SECOND};
 use crate::document::prelude::*;
 use crate::document::reader::list;
@@ -129,7 +125,7 @@ fn service_key(service: &mut ServiceDistribution, keys: &mut Keys<'_, '_, '_>) {
 }
 
 /// Whether a text has 1 to 100 letters, digits, `-`, `_` and `.`.
-pub(super) fn is_name(text: &str) -> bool {
+pub fn is_name(text: &str) -> bool {
     let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     (1..=100).contains(&text.len()) && text.chars().all(usable)
 }

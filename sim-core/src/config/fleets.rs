@@ -12,10 +12,8 @@ use crate::base::rng::mix;
 use crate::base::time::Nanos;
 use crate::document::error::ConfigError;
 use crate::document::overrides::spell_out;
-use crate::document::reader::{Item, SettingsReader, join};
-use crate::document::settings::{Keys, Settings, Written, key};
-use crate::document::suggest::nearest;
-use crate::document::toml_tree::{self, Entry, Node, Text, Value, parse_file, quoted};
+use crate::document::prelude::*;
+use crate::document::toml_tree::{self, quoted};
 
 /// Keys that a fleet behind has from the file.
 const OF_ALL: [&str; 8] =
@@ -67,7 +65,7 @@ impl Table {
     fn new(root: &Node, Entry { key, key_place, node }: &Entry, caller: usize) -> Self {
         // Callers of a database hear nothing of its load.
         let text = "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '1/s'";
-        let mut tree = built_in(text);
+        let mut tree = Node::built_in(text);
         let name = Node { value: Value::Text(key.clone()), place: key_place.clone() };
         let name = Entry { key: "name".to_owned(), key_place: key_place.clone(), node: name };
         lay(&mut tree, &Node { value: Value::Table(vec![name]), ..node.clone() }, &|_| true);
@@ -86,7 +84,7 @@ impl Table {
         let engine = Written::Table(Keys::written(|keys| front.engine.clone().keys(keys)));
         let rate = calling.calls_per_s(&self.name);
         let follows = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");
-        lay(&mut self.tree, &built_in(&follows), &|_| true);
+        lay(&mut self.tree, &Node::built_in(&follows), &|_| true);
         if !self.tree.has("nodes.count") {
             // Each caller has a load balancer of its own, in its zone.
             let zones = if self.has_zones { calling.server_zones() } else { Vec::new() };
@@ -99,20 +97,14 @@ impl Table {
                 [] => calling.server_count().to_string(),
                 by_zone => format!("{{ {} }}", by_zone.join(", ")),
             };
-            lay(&mut self.tree, &built_in(&format!("nodes.count = {count}")), &|_| true);
+            lay(&mut self.tree, &Node::built_in(&format!("nodes.count = {count}")), &|_| true);
         }
     }
 }
 
-fn built_in(text: &str) -> Node {
-    parse_file(text, Text::BuiltIn).expect("settings are written as TOML")
-}
-
 /// The elements of `servers`.
 fn groups(tree: &mut Node) -> &mut [Node] {
-    let Value::Table(entries) = &mut tree.value else { return &mut [] };
-    let servers = entries.iter_mut().find(|entry| entry.key == "servers");
-    match servers.map(|entry| &mut entry.node.value) {
+    match tree.entry_mut("servers").map(|entry| &mut entry.node.value) {
         Some(Value::List(groups)) => groups,
         _ => &mut [],
     }
@@ -121,11 +113,10 @@ fn groups(tree: &mut Node) -> &mut [Node] {
 /// A group that only calls is a proxy.
 fn complete_groups(tree: &mut Node) {
     for group in groups(tree) {
-        let Value::Table(keys) = &mut group.value else { continue };
-        let Some(calls) = keys.iter_mut().find(|entry| entry.key == "calls") else { continue };
+        let Some(calls) = group.entry_mut("calls") else { continue };
         spell_out(calls);
         if !["capacity", "service", "tokens"].iter().any(|key| group.has(key)) {
-            let mut proxy = built_in(PROXY);
+            let mut proxy = Node::built_in(PROXY);
             lay(&mut proxy, group, &|_| true);
             *group = proxy;
         }
@@ -172,9 +163,7 @@ fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
         let of_all =
             ["is the same for all fleets", "write it for the whole file, outside of [fleet]"];
         refuse(reader, (&path, node), &[&OF_ALL[..], &OF_FILE].concat(), of_all);
-        if let Value::Table(keys) = &mut node.value
-            && let Some(workload) = keys.iter_mut().find(|entry| entry.key == "workload")
-        {
+        if let Some(workload) = node.entry_mut("workload") {
             let called = [
                 "is not for a fleet that others call: their requests are its arrivals",
                 "leave it out",
@@ -309,7 +298,8 @@ pub fn read(
 pub fn fleet_key(behind: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
     match keys {
         Keys::Read(reader, section) => drop(section.get(reader, "fleet")),
-        Keys::Write(_) => {}
+        // `keys.txt` explains it.
+        Keys::Write(_) | Keys::List(..) => {}
         Keys::Check(checker) => {
             for FleetBehind { name, scenario, .. } in behind {
                 let errors = scenario.validate().err().into_iter().flatten();
@@ -319,15 +309,6 @@ pub fn fleet_key(behind: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
                 );
             }
         }
-        Keys::List(keys, _) => keys.push(key(
-            "fleet.NAME",
-            "",
-            "none",
-            "the keys of a scenario",
-            "A fleet behind, which servers call: see servers.N.calls. It has every key of a scenario that is not for the whole file. \
-             Each server that calls it has a load balancer of its own, unless nodes.count says how many they share, and these take turns unless policy says otherwise.",
-            "",
-        )),
     }
 }
 

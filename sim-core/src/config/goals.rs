@@ -90,25 +90,18 @@ fn parts<'n>(
 
 /// The entries of a table whose keys are metrics, `"two_choices.latency_p99"` also as nested tables.
 fn entries<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Vec<(String, Item<'t>)> {
-    fn flatten<'t>(path: &str, entries: &'t [Entry]) -> Vec<(String, &'t Entry)> {
-        let named = entries.iter().flat_map(|entry| {
-            let name = join(path, &entry.key);
-            match &entry.node.value {
-                Value::Table(below) => flatten(&name, below),
-                _ => vec![(name, entry)],
-            }
-        });
-        named.collect()
+    Section::open(reader, item);
+    let mut found = Vec::new();
+    for entry in item.node.entries() {
+        let inner = enter(reader, join(&item.path, &entry.key), entry);
+        if let Value::Table(_) = entry.node.value {
+            let below = entries(reader, &inner).into_iter();
+            found.extend(below.map(|(name, item)| (join(&entry.key, &name), item)));
+        } else {
+            found.push((entry.key.clone(), inner));
+        }
     }
-    let Value::Table(entries) = &item.node.value else {
-        Section::open(reader, item);
-        return Vec::new();
-    };
-    let item = |(name, entry): (String, _)| {
-        let path = join(&item.path, &name);
-        (name, enter(reader, path, entry))
-    };
-    flatten("", entries).into_iter().map(item).collect()
+    found
 }
 
 /// One row for all metrics.
@@ -136,8 +129,9 @@ impl Kind<Vec<Target>> for HalfWidths {
             }
             let read = match &item.node.value {
                 Value::Text(text) => HalfWidth::parse(text),
-                Value::Float(value) => HalfWidth::absolute(*value),
-                Value::Whole(Some(value)) => HalfWidth::absolute(*value as f64),
+                number @ (Value::Float(_) | Value::Whole(Some(_))) => {
+                    HalfWidth::parse(&number.to_string())
+                }
                 _ => Err("must be a half-width".to_owned()),
             };
             match read {

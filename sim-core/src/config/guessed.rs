@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::Scenario;
-use super::drill::AsWritten;
+use super::drill::as_written;
 use crate::document::prelude::*;
 use crate::document::toml_tree::Text as Layer;
 
@@ -12,7 +12,7 @@ settings! {
         /// A key whose value nobody has stated. Whoever sets it, in the file or by `--set`, settles it. No effect on results.
         "key" => key: String = "servers.0.capacity".to_owned(), Text("a key of the scenario"), "required";
         /// What it has as long as it is a guess.
-        "value" => value: String = "16".to_owned(), AsWritten("any value"), "required";
+        "value" => value: String = "16".to_owned(), as_written("any value"), "required";
         /// What is to be found out, and how to say it.
         "ask" => ask: String = "How busy are your servers?".to_owned(), Text("a question"), "required";
     }
@@ -35,10 +35,7 @@ pub fn settle(root: &mut Node) {
     };
     let Some(Value::List(rows)) = root.get("guessed").map(|rows| &rows.value) else { return };
     let left = rows.iter().filter(|row| is_guess(row)).cloned().collect();
-    if let Value::Table(entries) = &mut root.value {
-        let rows = entries.iter_mut().find(|entry| entry.key == "guessed").expect("it is there");
-        rows.node.value = Value::List(left);
-    }
+    root.entry_mut("guessed").expect("it is there").node.value = Value::List(left);
 }
 
 impl Scenario {

@@ -2,46 +2,35 @@
 
 use std::sync::LazyLock;
 
-use super::{FaultKind, Scenario};
+use super::Scenario;
 use crate::document::error::ConfigError;
+use crate::document::prelude::*;
 use crate::document::reader::UNKNOWN_KEY;
-use crate::document::settings::{Keys, Settings};
 
-pub use crate::document::settings::{Key, key};
-pub use crate::policy::registry::POLICIES;
+pub use crate::document::settings::Key;
 
-/// Beginnings of paths, in the order of the list. Keys with the same beginning are in the order of their declarations.
-const ORDER: &str = "name duration warmup drain seed replications replications_max target engine network nodes.count \
-     servers.N.name nodes servers fleet workload.arrivals workload.keys workload.timeout workload.proxy_timeout workload.cancel_on_timeout \
-     workload.retries.max workload.retries.budget workload.retries.on \
-     workload.retries.avoid workload priorities zones subset policy heartbeat discovery health_checks \
-     outlier_ejection panic_threshold max_requests trust view on_no_server gossip membership faults chaos expect guessed";
+/// Beginnings of paths, in the order of the list. A key that is not named stays behind the one that is declared before it.
+const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes servers workload.arrivals workload.keys \
+     workload.timeout workload.proxy_timeout workload.cancel_on_timeout workload.retries.max workload.retries.budget workload.retries.on \
+     workload.retries.avoid workload priorities zones subset policy heartbeat discovery gossip membership faults";
 
 pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-    let mut keys = Vec::new();
+    let (mut keys, mut place) = (Vec::new(), None);
     Scenario::default().keys(&mut Keys::List(&mut keys, ""));
-    keys.sort_by_key(|key| {
-        let is_below = |start: &str| {
-            let rest = key.path.strip_prefix(start);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-        };
-        ORDER.split_whitespace().position(is_below)
+    let placed = keys.into_iter().map(|key| {
+        place = ORDER.split_whitespace().position(|start| covers(start, key.path)).or(place);
+        (place, key)
     });
-    for (next, key) in undeclared() {
-        let at = keys.iter().position(|key| key.path == next).unwrap_or(keys.len());
-        keys.insert(at, key);
+    let mut placed: Vec<_> = placed.collect();
+    placed.sort_by_key(|(place, _)| *place);
+    let mut keys: Vec<Key> = placed.into_iter().map(|(_, key)| key).collect();
+    for row in include_str!("keys.txt").lines().filter(|row| !row.starts_with('#')) {
+        let (next, row) = row.split_once('|').expect("the key that follows it");
+        let at = keys.iter().position(|key| key.path == next.trim()).unwrap_or(keys.len());
+        keys.insert(at, Key::of_row(row));
     }
     keys
 });
-
-/// Keys without a declaration, each with the key that follows it.
-fn undeclared() -> impl Iterator<Item = (&'static str, Key)> {
-    include_str!("keys.txt").lines().filter(|row| !row.starts_with('#')).map(|row| {
-        let cells = row.split('|').map(str::trim).collect::<Vec<_>>().try_into();
-        let [next, path, unit, default, range, meaning, effect] = cells.expect("seven cells");
-        (next, key(path, unit, default, range, meaning, effect))
-    })
-}
 
 /// In TOML, a key below the header of a section belongs to that section. Says so of keys of the whole file.
 pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
@@ -59,8 +48,6 @@ pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
     errors.retain(|error| !misplaced.contains(&error.key));
 }
 
-pub const FAULTS: &[&str] = FaultKind::WORDS;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,5 +56,15 @@ mod tests {
     fn no_key_is_listed_twice() {
         let paths: std::collections::BTreeSet<_> = KEYS.iter().map(|key| key.path).collect();
         assert_eq!(paths.len(), KEYS.len());
+    }
+
+    /// So a new key of a load balancer needs no place in [`ORDER`].
+    #[test]
+    fn keys_that_the_order_does_not_name_stay_with_their_table() {
+        let firsts = KEYS.iter().filter_map(|key| key.path.split('.').next());
+        let firsts = crate::base::text::unique(firsts);
+        let of_health = keys_of::<crate::config::HealthConfig>();
+        assert!(firsts.windows(of_health.len()).any(|keys| keys == of_health), "{firsts:?}");
+        assert_eq!(firsts[0], "name");
     }
 }

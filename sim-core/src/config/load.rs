@@ -1,6 +1,6 @@
 //! Capacity and load of a fleet [requests/s].
 
-use super::{Arrivals, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, calls};
+use super::{Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, calls};
 use crate::base::latency_table::LatencyTable;
 use crate::base::rng::{Purpose, stream};
 use crate::base::time::{Nanos, seconds};
@@ -95,6 +95,14 @@ impl Scenario {
         self.servers.iter().map(|g| u64::from(g.count) * u64::from(g.capacity)).sum()
     }
 
+    /// How many load balancers get each heartbeat.
+    pub const fn heartbeat_receivers(&self) -> u32 {
+        match self.heartbeat.fanout {
+            Fanout::All => self.nodes.count,
+            Fanout::Random(nodes) | Fanout::Home(nodes) => nodes,
+        }
+    }
+
     /// Whether load balancers send each other messages.
     pub const fn nodes_talk(&self) -> bool {
         self.gossip.is_some() || self.membership.is_some()
@@ -143,10 +151,7 @@ impl Scenario {
     pub fn too_old_ns(&self, delay: &DelayDistribution) -> Option<Nanos> {
         let HeartbeatConfig { interval_ns, jitter, failure_timeout_ns, .. } = self.heartbeat;
         let oldest_ns = interval_ns as f64 * (1.0 + jitter) + delay.mean_ns();
-        let is_noticed = |policy| {
-            let balancer = self.balancer(policy);
-            balancer.has_reports && !self.reports.oracle
-        };
+        let is_noticed = |policy| self.balancer(policy).has_reports && !self.reports.oracle;
         let is_late = (failure_timeout_ns as f64) < oldest_ns;
         let fails = is_late && (0..self.policies.len()).any(is_noticed);
         fails.then_some(oldest_ns as Nanos)

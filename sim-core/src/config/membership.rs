@@ -38,13 +38,8 @@ settings! {
 const ALL_SEEDS: u32 = u32::MAX;
 
 impl MembershipConfig {
-    #[cfg(test)]
-    pub fn lan(nodes: u32) -> Self {
-        Self::default().among(nodes)
-    }
-
     /// Unless a file names seeds, the first three of `nodes` load balancers are.
-    pub(super) fn among(mut self, nodes: u32) -> Self {
+    pub(crate) fn among(mut self, nodes: u32) -> Self {
         if self.seeds.end == ALL_SEEDS {
             self.seeds.end = nodes.min(3);
         }

@@ -1,8 +1,6 @@
 //! How often members probe and tell each other: the defaults of memberlist in a LAN, and Serf's for reconnecting. Times
 //! are in quanta.
 
-use std::ops::Deref;
-
 use super::MembershipConfig;
 use crate::base::time_grid::Ticks;
 
@@ -22,7 +20,7 @@ const RETRANSMIT_MULT: u32 = 4;
 /// Intervals are at least one quantum.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    config: MembershipConfig,
+    pub config: MembershipConfig,
     pub probe_interval: u64,
     /// Wait for the response before others are asked to try.
     pub probe_timeout: u64,
@@ -31,14 +29,6 @@ pub struct Rules {
     /// Between two exchanges of whole lists, and between two attempts to reach a dead member or a missing seed. The dead
     /// are told news for so long, so that they may object.
     pub sync_interval: u64,
-}
-
-impl Deref for Rules {
-    type Target = MembershipConfig;
-
-    fn deref(&self) -> &MembershipConfig {
-        &self.config
-    }
 }
 
 impl Rules {

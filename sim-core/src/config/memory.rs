@@ -1,6 +1,6 @@
 //! `[servers.N.memory]`: what servers remember of earlier requests.
 
-use super::{CallsConfig, Conduct, Scenario, ServerGroup, WorkloadConfig};
+use super::{CallsConfig, Scenario, ServerGroup, WorkloadConfig};
 use crate::base::time::{Nanos, seconds};
 use crate::document::prelude::*;
 use crate::model::distribution::ServiceDistribution;
@@ -22,12 +22,16 @@ settings! {
 }
 
 impl ServerGroup {
+    /// What a request takes longer on the mean that finds nothing in the memory [ns].
+    fn miss_ns(&self) -> f64 {
+        let miss = self.conduct.memory.as_ref().and_then(|memory| memory.miss.as_ref());
+        miss.map_or(0.0, ServiceDistribution::mean_ns)
+    }
+
     /// What a server can serve a second if this share of the requests finds nothing in its memory.
     pub(super) fn requests_per_s(&self, missing: f64) -> f64 {
-        let miss = self.conduct.memory.as_ref().and_then(|memory| memory.miss.as_ref());
-        let miss_ns = miss.map_or(0.0, ServiceDistribution::mean_ns);
         let calls = self.conduct.calls.as_ref();
-        let own_ns = self.service.mean_ns() / self.speed + missing * miss_ns;
+        let own_ns = self.service.mean_ns() / self.speed + missing * self.miss_ns();
         let busy_ns = own_ns + calls.map_or(0.0, CallsConfig::wait_ns);
         let per_s = f64::from(self.capacity) * 1e9 / busy_ns;
         calls.map_or(per_s, |calls| calls.limited(per_s))
@@ -97,13 +101,8 @@ impl Scenario {
 
     /// How long a server takes to read or fetch all that a request needs [ns].
     pub fn reading_ns(&self) -> f64 {
-        let Some(Conduct { memory, tokens, .. }) = self.servers.first().map(|group| &group.conduct)
-        else {
-            return 0.0;
-        };
-        let miss = memory.as_ref().and_then(|memory| memory.miss.as_ref());
-        let fetched_ns = miss.map_or(0.0, ServiceDistribution::mean_ns);
-        tokens.map_or(fetched_ns, |tokens| {
+        let Some(group) = self.servers.first() else { return 0.0 };
+        group.conduct.tokens.map_or(group.miss_ns(), |tokens| {
             self.workload.needed().iter().sum::<f64>() / tokens.prefill_per_s * 1e9
         })
     }

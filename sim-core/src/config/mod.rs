@@ -41,7 +41,6 @@ pub use crate::document::error::{ConfigError, Origin, sort_by_place};
 pub use crate::model::arrivals::Arrivals;
 pub use crate::model::trace::{CsvColumns, TraceConfig, TraceFormat};
 pub use crate::policy::registry::*;
-pub use crate::policy::view::inspector::TrustConfig;
 pub use crate::policy::view::sets::ZoneRule;
 pub use autoscale::*;
 pub use calls::*;

@@ -2,7 +2,6 @@
 //! general ones give the same results.
 
 use super::{Conduct, FaultKind, OnNoServer, PolicyConfig, Scenario};
-use crate::document::one_of::Alternatives;
 
 impl Scenario {
     /// Whether load balancers need the general request loop under a policy. In the simple one every request ends with its
@@ -40,7 +39,6 @@ impl Scenario {
     /// Whether there are such faults, or may be by chance.
     fn has_faults(&self, is_such: fn(&FaultKind) -> bool) -> bool {
         let random = self.chaos.iter().flat_map(|chaos| &chaos.kinds);
-        let mut random = random.filter_map(|kind| FaultKind::named(kind.word()));
-        self.faults.iter().any(|fault| is_such(&fault.kind)) || random.any(|kind| is_such(&kind))
+        self.faults.iter().map(|fault| &fault.kind).chain(random).any(is_such)
     }
 }

@@ -3,41 +3,20 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::chaos::ChaosConfig;
-use super::drill::DrillConfig;
-use super::fault_checks;
-use super::faults::{Fault, spell_out_surges};
-use super::fleet::{
-    EngineConfig, NetworkConfig, NodesConfig, SERVERS_MAX, ServerGroup, is_name, server_groups,
-};
-use super::fleets::{self, FleetBehind, fleet_key};
-use super::goals::{Bounds, Expectation, HalfWidths};
-use super::gossip::GossipConfig;
-use super::guessed::{Guess, settle};
-use super::health::{HealthConfig, Reports};
-use super::heartbeat::{HeartbeatConfig, Heartbeats};
+use super::fleets::fleet_key;
+use super::guessed::settle;
 use super::keys::explain_misplaced;
 use super::load::lookahead_ns;
-use super::membership::MembershipConfig;
-use super::sessions::StickyConfig;
-use super::subset::{PrioritiesConfig, SubsetConfig};
-use super::systems::{self, Balancer};
-use super::workload::{WorkloadConfig, no_keys};
-use super::zones;
+use super::*;
 use crate::base::statistics::target::Target;
 use crate::base::time::{Nanos, SECOND};
-use crate::document::checker::{Checker, Limits, SERVER_COUNTS};
-use crate::document::error::{ConfigError, sort_by_place};
-use crate::document::kinds::*;
-use crate::document::overrides::{Overlay, SYSTEM, apply, written};
-use crate::document::reader::{Item, Section, SettingsReader, Texts};
-use crate::document::settings::{Key, Keys, Settings, Written, settings};
-use crate::document::toml_tree::{self, Node, Text as Layer, Value, parse_file};
-use crate::document::units::format_duration;
+use crate::document::checker::Limits;
+use crate::document::overrides::{Overlay, SYSTEM, apply, set, written};
+use crate::document::prelude::*;
+use crate::document::reader::{ReadFile, Texts};
+use crate::document::toml_tree::{self, Text as Layer, parse_file};
 use crate::messages::load_signal::Notice;
-use crate::policy::registry::{CustomPolicy, LowestLatencyConfig, POLICIES, PolicyConfig};
 use crate::policy::settings::policies;
-use crate::policy::view::sets::ZoneRule;
 
 /// Most `[[servers]]` groups. Some figures look for the group of each server.
 const GROUPS_MAX: usize = 65_536;
@@ -53,10 +32,10 @@ settings! {
         "duration" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME, "required";
         /// Requests that arrive before this are simulated, not measured; auto finds it with a pilot run of each policy
         /// (MSER-5). Too short: the empty start flatters the means. Too long: fewer samples.
-        "warmup" => warmup_ns: Nanos = duration_ns / 10, Warmup, "10 % of duration";
+        "warmup" => warmup_ns: Nanos = duration_ns / 10, WARMUP, "10 % of duration";
         /// A pilot run (`bench_harness::warmup`) has to find the warm-up before the scenario can run; `warmup_ns` is a
         /// placeholder.
-        "warmup" => warmup_auto: bool = false, Warmup;
+        "warmup" => warmup_auto: bool = false, IsAuto;
         /// Longest time after duration to wait for the last measured requests. Too short: those left are in_flight,
         /// and latencies as long as theirs are lower bounds.
         "drain" => drain_ns: Nanos = 10 * SECOND, TIME;
@@ -110,27 +89,16 @@ settings! {
 }
 
 /// `"auto"` or a duration: they are two fields of the scenario.
-struct Warmup;
+const WARMUP: Special<Nanos> = Special(
+    "time",
+    "0 to below duration, or auto",
+    |reader, item| Or("auto", TIME).read(reader, item).flatten(),
+    |ns| Written::text(&format_duration(*ns)),
+);
 
-impl Kind<Nanos> for Warmup {
-    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Nanos> {
-        Or("auto", TIME).read(reader, item).flatten()
-    }
+struct IsAuto;
 
-    fn write(&self, ns: &mut Nanos) -> Written {
-        TIME.write(ns)
-    }
-
-    fn check(&self, ns: &mut Nanos, checker: &mut Checker) {
-        TIME.check(ns, checker);
-    }
-
-    fn allowed(&self) -> (&'static str, String) {
-        ("time", "0 to below duration, or auto".into())
-    }
-}
-
-impl Kind<bool> for Warmup {
+impl Kind<bool> for IsAuto {
     fn read(&self, _: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<bool> {
         Some(matches!(&item.node.value, Value::Text(text) if text == "auto"))
     }
@@ -168,8 +136,7 @@ pub struct Source<'a> {
     pub text: &'a str,
     /// `(dotted key, value)`; later ones win.
     pub overrides: &'a [(String, String)],
-    /// Returns the text of a file that the scenario names.
-    pub read: &'a dyn Fn(&str) -> Result<String, String>,
+    pub read: &'a ReadFile<'a>,
     /// Metrics that `[expect]` may name; `None`: any.
     pub metrics: Option<&'a [&'a str]>,
     pub check: Option<&'a Check<'a>>,
@@ -196,17 +163,15 @@ impl Source<'_> {
         overlays: &[Overlay<'_>],
     ) -> Result<Scenario, Vec<ConfigError>> {
         let mut errors: Vec<_> = one_word_for_policy(&mut root).into_iter().collect();
-        for overlay in overlays {
-            errors.extend(overlay.apply(&mut root).err().map(|error| *error));
-        }
+        errors.extend(overlays.iter().filter_map(|one| set(&mut root, *one, Origin::Overlay)));
         for (number, (key, value)) in self.overrides.iter().enumerate() {
-            errors.extend(apply(&mut root, number, key, value).err().map(|error| *error));
+            errors.extend(apply(&mut root, number, key, value));
         }
         settle(&mut root);
         let overrides: Vec<String> =
             self.overrides.iter().map(|(key, value)| written(key, value)).collect();
         let texts = Texts { file: self.text, overlay: overlay_text, overrides: &overrides };
-        let mut reader = SettingsReader::new(self.read, texts);
+        let mut reader = SettingsReader::new(Some(self.read), texts);
         reader.metrics = self.metrics;
         reader.of_balancers = &systems::OF_BALANCERS;
 
@@ -261,7 +226,7 @@ impl Scenario {
     pub fn parse(
         text: &str,
         overrides: &[(String, String)],
-        read: &dyn Fn(&str) -> Result<String, String>,
+        read: &ReadFile<'_>,
     ) -> Result<Self, Vec<ConfigError>> {
         Source { text, overrides, read, metrics: None, check: None, custom: &[] }.parse()
     }

@@ -13,7 +13,7 @@ use super::scenario::Scenario;
 use super::workload::{Attempts, WorkloadConfig, no_keys};
 use crate::document::error::ConfigError;
 use crate::document::prelude::*;
-use crate::document::toml_tree::{Text, parse_file};
+
 use crate::policy::view::sets::ZoneRule;
 
 settings! {
@@ -118,15 +118,6 @@ pub fn errors(
     errors
 }
 
-/// The keys of a table, without those below them.
-fn keys_of<T: Settings + Default>() -> Vec<&'static str> {
-    let mut keys = Vec::new();
-    T::default().keys(&mut Keys::List(&mut keys, ""));
-    let mut found: Vec<&str> = keys.iter().filter_map(|key| key.path.split('.').next()).collect();
-    found.dedup();
-    found
-}
-
 pub fn is_below(key: &str, tables: &[&str]) -> bool {
     key.split('.').next().is_some_and(|first| tables.contains(&first))
 }
@@ -164,8 +155,7 @@ fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<C
             }
             errors.push(error);
         }
-        let workload = own.and_then(|own| own.get("workload")).map(|workload| &workload.value);
-        let entries = if let Some(Value::Table(entries)) = workload { &entries[..] } else { &[] };
+        let entries = own.and_then(|own| own.get("workload")).map_or(&[][..], Node::entries);
         let is_of_clients = |entry: &&Entry| FOR_ALL.contains(&format!("workload.{}", entry.key));
         for Entry { key, node, .. } in entries.iter().filter(is_of_clients) {
             let path = join(&format!("policy.{name}.workload"), key);
@@ -182,8 +172,7 @@ fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<C
 /// What is the same for all policies, and that there are no heartbeats.
 fn surroundings(scenario: &Scenario) -> Node {
     let engine = Written::Table(Keys::written(|keys| scenario.engine.clone().keys(keys)));
-    let text = format!("heartbeat = \"off\"\nengine = {engine}\n");
-    parse_file(&text, Text::BuiltIn).expect("settings are written as TOML")
+    Node::built_in(&format!("heartbeat = \"off\"\nengine = {engine}\n"))
 }
 
 /// Lays those entries of a table over another one. Tables are joined, other values replaced.

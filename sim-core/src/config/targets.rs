@@ -24,13 +24,8 @@ impl Targets {
     pub(super) fn ids(&self, scenario: &Scenario, number: usize, total: u32) -> Vec<Range<u32>> {
         match self {
             Self::Ids(ids) => vec![ids.clone()],
-            Self::Group(name) => {
-                let named = group(scenario, name);
-                if !named.is_empty() {
-                    return named;
-                }
-                in_zone(scenario.server_zones().into_iter(), name)
-            }
+            Self::Group(name) if let named @ [_, ..] = &group(scenario, name)[..] => named.to_vec(),
+            Self::Group(name) => in_zone(scenario.server_zones().into_iter(), name),
             Self::NodesIn(name) => in_zone(scenario.node_zones().into_iter(), name),
             Self::Percent(percent) => draw(scenario.seed, number, percent / 100.0, total),
         }

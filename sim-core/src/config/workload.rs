@@ -232,7 +232,7 @@ pub fn states_tokens(arrivals: &Arrivals) -> bool {
     matches!(arrivals, Arrivals::Trace(trace) if trace.states_tokens())
 }
 
-/// `arrivals` reads and writes them.
+/// For fields that follow from other keys.
 pub(super) fn no_keys<T>(_: &mut T, _: &mut Keys<'_, '_, '_>) {}
 
 /// What is retried by default: attempts that time out only where attempts have a timeout.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::{FaultKind, NodesConfig, Scenario, ServerGroup};
+use crate::base::text::unique;
 use crate::base::time::{Nanos, SECOND};
 use crate::document::prelude::*;
 use crate::policy::view::sets::{ZoneRule, ZoneWeights};
@@ -69,13 +70,7 @@ settings! {
         /// When the shares change.
         "at" => at_ns: Nanos = 10 * SECOND, TIME, "required";
         /// The shares from then on, as nodes.traffic.
-        "traffic" => traffic: TrafficWeights = TrafficWeights::example(), Weights, "required";
-    }
-}
-
-impl TrafficWeights {
-    fn example() -> Self {
-        Self::ByZone(vec![("a".to_owned(), 2.0), ("b".to_owned(), 1.0)])
+        "traffic" => traffic: TrafficWeights = TrafficWeights::ByZone(vec![("a".to_owned(), 2.0), ("b".to_owned(), 1.0)]), Weights, "required";
     }
 }
 
@@ -134,14 +129,14 @@ impl Scenario {
     /// Names of the zones that have servers or load balancers, in the order of the file.
     pub fn zone_names(&self) -> Vec<&str> {
         let groups = self.all_groups().map(|group| &group.by_zone);
-        distinct(groups.chain([&self.nodes.by_zone]).flatten())
+        unique(groups.chain([&self.nodes.by_zone]).flatten().map(|(zone, _)| zone.as_str()))
     }
 
     /// Names of the zones that have servers, or may get some from an autoscaler.
     pub(super) fn zones_with_servers(&self) -> Vec<&str> {
-        distinct(self.all_groups().flat_map(|group| {
-            let is_scaled = group.autoscale.is_some();
-            group.by_zone.iter().filter(move |(_, count)| *count > 0 || is_scaled)
+        unique(self.all_groups().flat_map(|group| {
+            let filled = group.by_zone.iter().filter(|(_, n)| *n > 0 || group.autoscale.is_some());
+            filled.map(|(zone, _)| zone.as_str())
         }))
     }
 
@@ -213,17 +208,6 @@ impl Scenario {
         };
         zones.iter().map(weight).collect()
     }
-}
-
-/// The names in their order, each once.
-fn distinct<'a>(counts: impl Iterator<Item = &'a (String, u32)>) -> Vec<&'a str> {
-    let mut names = Vec::new();
-    for (name, _) in counts {
-        if !names.contains(&&**name) {
-            names.push(&**name);
-        }
-    }
-    names
 }
 
 /// Ascending ids as ranges with gaps between them.

@@ -16,7 +16,7 @@ pub enum Origin {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
-#[error("{key}: {problem}")]
+#[error("{key}{}{problem}", if key.is_empty() { "" } else { ": " })]
 pub struct ConfigError {
     /// Dotted path, list elements by number: `servers.0.capacity`.
     pub key: String,

@@ -60,7 +60,8 @@ pub struct Words<T: 'static>(pub &'static [(&'static str, T)]);
 
 impl<T: Copy + PartialEq> Kind<T> for Words<T> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
-        values::word(reader, item, self.0)
+        let word = values::word(reader, item, self.0.iter().map(|(word, _)| *word))?;
+        self.0.iter().find(|(known, _)| *known == word).map(|(_, value)| *value)
     }
 
     fn write(&self, value: &mut T) -> Written {
@@ -99,21 +100,18 @@ impl<T> Kind<T> for Special<T> {
 pub const Flag: Special<bool> =
     Special("", "true, false", values::flag, |flag| Written::Value(flag.to_string()));
 
-/// A duration [ns], and its unit in the list of keys.
-pub struct Time(Least, &'static str);
-
+/// A duration [ns], by the least that it may be.
 #[derive(PartialEq)]
-enum Least {
+pub enum Time {
     Zero,
     Positive,
     Quantum,
 }
 
-pub const TIME: Time = Time(Least::Zero, "time");
-pub const POSITIVE_TIME: Time = Time(Least::Positive, "time");
-pub const DURATION: Time = Time(Least::Positive, "duration");
+pub const TIME: Time = Time::Zero;
+pub const POSITIVE_TIME: Time = Time::Positive;
 /// Between events at multiples of the quantum.
-pub const INTERVAL: Time = Time(Least::Quantum, "time");
+pub const INTERVAL: Time = Time::Quantum;
 
 impl Kind<Nanos> for Time {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Nanos> {
@@ -126,10 +124,10 @@ impl Kind<Nanos> for Time {
 
     fn check(&self, ns: &mut Nanos, checker: &mut Checker) {
         let (ns, quantum_ns) = (*ns, checker.limits.quantum_ns);
-        let is_positive = ns > 0 || self.0 != Least::Positive;
+        let is_positive = ns > 0 || *self != Self::Positive;
         checker.check(is_positive, "", &[], "must be above 0");
         checker.check(ns <= DURATION_NS_MAX, "", &[], "is longer than 146 years");
-        let is_long = ns >= quantum_ns.max(1) || self.0 != Least::Quantum;
+        let is_long = ns >= quantum_ns.max(1) || *self != Self::Quantum;
         let message = format_args!(
             "is too short: it happens on boundaries of the control quantum; allowed: at least {}; \
              help: raise it, or write a shorter engine.quantum",
@@ -139,12 +137,12 @@ impl Kind<Nanos> for Time {
     }
 
     fn allowed(&self) -> (&'static str, String) {
-        let range = match self.0 {
-            Least::Zero => "0 or more",
-            Least::Positive => "above 0",
-            Least::Quantum => "at least the quantum",
+        let range = match self {
+            Self::Zero => "0 or more",
+            Self::Positive => "above 0",
+            Self::Quantum => "at least the quantum",
         };
-        (self.1, range.into())
+        ("time", range.into())
     }
 }
 

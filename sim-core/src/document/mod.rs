@@ -20,7 +20,7 @@ pub mod settings; // all of it from one declaration
 pub mod prelude; // what declarations need
 
 pub use overrides::{Overlay, segments, with_policy};
-pub use reader::{Item, Section, SettingsReader, Texts, join, list};
+pub use reader::{Item, Section, SettingsReader, Texts, covers, join, list};
 pub use suggest::{did_you_mean, nearest};
 pub use toml_tree::{Entry, Node, Place, Text, Value, parse_file};
 pub use units::{RawRate, parse_rate};

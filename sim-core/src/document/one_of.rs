@@ -83,8 +83,7 @@ fn read_one(
 ) -> bool {
     let words = value.words();
     if matches!(item.node.value, Value::Text(_)) || single_words(value).len() == words.len() {
-        let words: Vec<_> = words.iter().map(|&word| (word, word)).collect();
-        let Some(word) = values::word(reader, item, &words) else { return false };
+        let Some(word) = values::word(reader, item, words.iter().copied()) else { return false };
         value.choose(word);
         value.chosen(&mut Keys::Read(reader, &mut Section::empty(item)));
     } else {

@@ -2,7 +2,7 @@
 //! `servers.0.capacity=8`.
 
 use super::error::{ConfigError, Origin};
-use super::reader::join;
+use super::reader::{covers, join};
 use super::toml_tree::{Entry, Node, Place, Text, Value, parse_override};
 
 /// Deepest key an override may name.
@@ -29,8 +29,7 @@ pub fn spell_out(Entry { key, node, .. }: &mut Entry) {
 
 /// A dotted key with `policy` in place of [`SYSTEM`].
 pub fn with_policy(key: &str) -> String {
-    let rest = key.strip_prefix(SYSTEM).filter(|rest| rest.is_empty() || rest.starts_with('.'));
-    rest.map_or_else(|| key.to_owned(), |rest| format!("policy{rest}"))
+    if covers(SYSTEM, key) { key.replacen(SYSTEM, "policy", 1) } else { key.to_owned() }
 }
 
 /// An override as the user wrote it; its places count in this text.
@@ -38,44 +37,31 @@ pub(crate) fn written(key: &str, value: &str) -> String {
     format!("{key}={value}")
 }
 
-/// Lays one override over the tree; later ones win.
-pub(crate) fn apply(
-    root: &mut Node,
-    number: usize,
-    key: &str,
-    value: &str,
-) -> Result<(), Box<ConfigError>> {
+/// Lays one override over the tree, or returns why that is impossible. Later ones win.
+pub(crate) fn apply(root: &mut Node, number: usize, key: &str, value: &str) -> Option<ConfigError> {
     let text = Text::Override(number);
-    let key_place = Place { text, span: 0..key.len() };
+    let key_place = &Place { text, span: 0..key.len() };
     let (origin, start) = (Origin::Override(written(key, value)), key.len() + 1);
     match parse_override(value, text, start) {
-        Ok(node) => set(root, key, &key_place, node, origin),
-        Err(error) => {
+        Ok(node) => set(root, Overlay { key, key_place, value: &node }, origin),
+        Err(problem) => {
             let span = Some(start..start + value.len());
-            let problem = format!("not TOML: {}", error.message());
             // Shells take quotes away, and make several words of `{a,b}`.
             let fix = format!(
                 "write it as in a file, and all of it in single quotes: --set '{key}={{ name = \"text\" }}'"
             );
-            Err(Box::new(ConfigError { origin, span, ..ConfigError::new(key, problem) }.fix(fix)))
+            Some(ConfigError { origin, span, ..ConfigError::new(key, problem) }.fix(fix))
         }
     }
 }
 
-/// A value of a sweep file.
+/// A value of a sweep file, or of an override.
 #[derive(Clone, Copy, Debug)]
 pub struct Overlay<'a> {
     /// The dotted key of the scenario.
     pub key: &'a str,
     pub key_place: &'a Place,
     pub value: &'a Node,
-}
-
-impl Overlay<'_> {
-    /// Lays the value over the tree; later ones win.
-    pub(crate) fn apply(&self, root: &mut Node) -> Result<(), Box<ConfigError>> {
-        set(root, self.key, self.key_place, self.value.clone(), Origin::Overlay)
-    }
 }
 
 /// Splits a dotted key at dots outside of double quotes; `None` if a part is empty or there are too many. Between quotes, a
@@ -124,20 +110,15 @@ fn chosen(old: &Node, new: Node) -> Node {
     if is_set { Node { value: Value::Table(tables), ..new } } else { new }
 }
 
-/// Puts `value` at `key`. Tables on the way are created. They replace other values: the type check that follows names
+/// Puts a value at its key, or returns why that is impossible. Tables on the way are created. They replace other values: the type check that follows names
 /// the override.
-fn set(
-    root: &mut Node,
-    key: &str,
-    key_place: &Place,
-    value: Node,
-    origin: Origin,
-) -> Result<(), Box<ConfigError>> {
+pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Option<ConfigError> {
+    let Overlay { key, key_place, value } = overlay;
     let span = Some(key_place.span.clone());
     let error = |problem: &str| ConfigError { origin, span, ..ConfigError::new(key, problem) };
     let Some(segments) = segments(&with_policy(key)) else {
         let allowed = "names and numbers joined by dots: servers.0.capacity";
-        return Err(Box::new(error("not a key").allowed(allowed)));
+        return Some(error("not a key").allowed(allowed));
     };
     let table = || Node { place: key_place.clone(), value: Value::Table(Vec::new()) };
     let mut target = root;
@@ -165,7 +146,7 @@ fn set(
                         error.allowed = Some(format!("the number of an element, 0 to {last}"));
                         error.fix = Some(format!("write {}", join(&format!("{list}.0"), &rest)));
                     }
-                    return Err(Box::new(error));
+                    return Some(error);
                 };
                 item
             }
@@ -184,6 +165,6 @@ fn set(
             _ => unreachable!("replaced by a table"),
         };
     }
-    *target = if segments == ["policy"] { chosen(target, value) } else { value };
-    Ok(())
+    *target = if segments == ["policy"] { chosen(target, value.clone()) } else { value.clone() };
+    None
 }

@@ -3,7 +3,7 @@
 //! A value that cannot be read is replaced by a placeholder, so that the rest of the file is still read.
 //! [`SettingsReader::invalid`] lists the keys of placeholders: no check reports them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter::successors;
 
 use super::error::{ConfigError, Origin};
@@ -16,14 +16,16 @@ const FOUND_CHARS_MAX: usize = 60;
 /// The problem of a key that does not exist where it stands.
 pub const UNKNOWN_KEY: &str = "unknown key";
 
+/// Returns the text of a file that a scenario names.
+pub type ReadFile<'a> = dyn Fn(&str) -> Result<String, String> + 'a;
+
+#[derive(Default)]
 pub struct SettingsReader<'a> {
-    /// Returns the text of a file that the scenario names.
-    pub read: &'a dyn Fn(&str) -> Result<String, String>,
+    /// `None`: no file may be named.
+    pub read: Option<&'a ReadFile<'a>>,
     pub errors: Vec<ConfigError>,
     /// Keys whose value is a placeholder.
     pub invalid: Vec<String>,
-    /// Every key that exists, whether it is in the file or not.
-    pub asked: BTreeSet<String>,
     /// Where each key and its value are written.
     places: BTreeMap<String, (Place, Place)>,
     texts: Texts<'a>,
@@ -56,20 +58,8 @@ pub struct Item<'t> {
 }
 
 impl<'a> SettingsReader<'a> {
-    pub fn new(read: &'a dyn Fn(&str) -> Result<String, String>, texts: Texts<'a>) -> Self {
-        Self {
-            read,
-            errors: Vec::new(),
-            invalid: Vec::new(),
-            asked: BTreeSet::new(),
-            places: BTreeMap::new(),
-            texts,
-            capacity_per_s: Some(0.0),
-            metrics: None,
-            of_balancers: &[],
-            named: BTreeMap::new(),
-            calls: BTreeMap::new(),
-        }
+    pub fn new(read: Option<&'a ReadFile<'a>>, texts: Texts<'a>) -> Self {
+        Self { read, texts, capacity_per_s: Some(0.0), ..Self::default() }
     }
 
     /// A new one for another view of the same file.
@@ -175,8 +165,7 @@ pub struct Section<'t> {
 impl<'t> Section<'t> {
     /// The table at the top of the file.
     pub fn root(node: &'t Node) -> Self {
-        let entries = if let Value::Table(entries) = &node.value { &entries[..] } else { &[] };
-        Self { entries, ..Self::default() }
+        Self { entries: node.entries(), ..Self::default() }
     }
 
     /// A table that is not in the file.
@@ -189,7 +178,7 @@ impl<'t> Section<'t> {
         if !matches!(item.node.value, Value::Table(_)) {
             reader.refuse_type(item, "a table");
         }
-        Self { entries: Self::root(item.node).entries, is_word: false, ..Self::empty(item) }
+        Self { entries: item.node.entries(), is_word: false, ..Self::empty(item) }
     }
 
     /// The table that `item` would be, without any key.
@@ -202,10 +191,8 @@ impl<'t> Section<'t> {
         if !self.known.contains(&key) {
             self.known.push(key);
         }
-        let path = join(&self.path, key);
-        reader.asked.insert(path.clone());
         let entry = self.entries.iter().find(|entry| entry.key == key)?;
-        Some(enter(reader, path, entry))
+        Some(enter(reader, join(&self.path, key), entry))
     }
 
     /// The value of `key` as `parse` reads it; `None` also if it cannot be read.
@@ -308,4 +295,9 @@ pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<
 pub fn join(path: &str, key: &str) -> String {
     let dot = if path.is_empty() || key.is_empty() { "" } else { "." };
     format!("{path}{dot}{key}")
+}
+
+/// Whether a dotted path is `outer`, or lies below it.
+pub fn covers(outer: &str, inner: &str) -> bool {
+    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

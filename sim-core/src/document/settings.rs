@@ -6,6 +6,7 @@ use super::checker::Checker;
 use super::kinds::Kind;
 use super::reader::{Item, Section, SettingsReader, join};
 use super::toml_tree::quoted;
+use crate::base::text::unique;
 
 /// One key, as `lbsim list keys` shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,20 +18,17 @@ pub struct Key {
     /// A value, `required`, or `none`.
     pub default: &'static str,
     pub range: &'static str,
+    /// With what raising, lowering or switching it does.
     pub meaning: &'static str,
-    /// What raising, lowering or switching it does.
-    pub effect: &'static str,
 }
 
-pub const fn key(
-    path: &'static str,
-    unit: &'static str,
-    default: &'static str,
-    range: &'static str,
-    meaning: &'static str,
-    effect: &'static str,
-) -> Key {
-    Key { path, unit, default, range, meaning, effect }
+impl Key {
+    /// Of a key without a declaration: `path | unit | default | range | meaning`.
+    pub fn of_row(row: &'static str) -> Self {
+        let cells = row.split('|').map(str::trim).collect::<Vec<_>>().try_into();
+        let [path, unit, default, range, meaning] = cells.expect("five cells");
+        Self { path, unit, default, range, meaning }
+    }
 }
 
 /// Declares structs and enums of settings.
@@ -240,6 +238,13 @@ pub trait Settings {
     fn keys(&mut self, keys: &mut Keys<'_, '_, '_>);
 }
 
+/// The keys of a table, without those below them.
+pub fn keys_of<T: Settings + Default>() -> Vec<&'static str> {
+    let mut keys = Vec::new();
+    T::default().keys(&mut Keys::List(&mut keys, ""));
+    unique(keys.iter().filter_map(|key| key.path.split('.').next()))
+}
+
 /// A value as a file has it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Written {
@@ -345,7 +350,7 @@ impl Keys<'_, '_, '_> {
                 };
                 let path = join(path, key).leak();
                 let meaning = meaning.trim();
-                typed.list(Key { path, unit: "", default, range: "", meaning, effect: "" }, keys);
+                typed.list(Key { path, unit: "", default, range: "", meaning }, keys);
             }
         }
     }

@@ -97,10 +97,24 @@ pub fn name(key: &str) -> Cow<'_, str> {
 }
 
 impl Node {
+    /// The same as [`parse_file`] for settings that the program writes itself.
+    pub fn built_in(text: &str) -> Self {
+        parse_file(text, Text::BuiltIn).expect("settings are written as TOML")
+    }
+
+    /// None if this is no table.
+    pub fn entries(&self) -> &[Entry] {
+        if let Value::Table(entries) = &self.value { entries } else { &[] }
+    }
+
     /// The value of a key; `None` also if this is no table.
     pub fn get(&self, key: &str) -> Option<&Self> {
-        let Value::Table(entries) = &self.value else { return None };
-        entries.iter().find(|entry| entry.key == key).map(|entry| &entry.node)
+        self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.node)
+    }
+
+    pub fn entry_mut(&mut self, key: &str) -> Option<&mut Entry> {
+        let Value::Table(entries) = &mut self.value else { return None };
+        entries.iter_mut().find(|entry| entry.key == key)
     }
 
     /// The value at a dotted path, in which elements of lists have numbers.
@@ -139,14 +153,12 @@ pub fn parse_file(text: &str, which: Text) -> Result<Node, Vec<ConfigError>> {
 }
 
 /// Parses the value of an override; a value that is not TOML is a text, unless it begins like a list or a table.
-pub fn parse_override(
-    value: &str,
-    text: Text,
-    offset: usize,
-) -> Result<Node, Box<toml::de::Error>> {
+pub fn parse_override(value: &str, text: Text, offset: usize) -> Result<Node, String> {
     match DeValue::parse(value) {
         Ok(parsed) => Ok(node(&parsed, text, offset, DEPTH_MAX)),
-        Err(error) if value.starts_with(['[', '{']) => Err(Box::new(error)),
+        Err(error) if value.starts_with(['[', '{']) => {
+            Err(format!("not TOML: {}", error.message()))
+        }
         Err(_) => {
             let span = offset..offset + value.len();
             Ok(Node { place: Place { text, span }, value: Value::Text(value.to_owned()) })

@@ -73,15 +73,15 @@ pub fn refuse_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, whom: &str, 
 }
 
 /// One of a few words.
-pub fn word<T: Copy>(
+pub fn word(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
-    words: &[(&'static str, T)],
-) -> Option<T> {
-    let names: Vec<&str> = words.iter().map(|(name, _)| *name).collect();
+    words: impl Iterator<Item = &'static str>,
+) -> Option<&'static str> {
+    let names: Vec<&str> = words.collect();
     let error = if let Value::Text(text) = &item.node.value {
-        if let Some((_, value)) = words.iter().find(|(name, _)| name == text) {
-            return Some(*value);
+        if let Some(word) = names.iter().find(|name| *name == text) {
+            return Some(word);
         }
         let error = reader.refuse(item, "unknown choice");
         error.fix = did_you_mean(text, &names);

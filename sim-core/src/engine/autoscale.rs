@@ -9,9 +9,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::base::time::Nanos;
+use crate::base::time_grid::Ticks;
 use crate::config::fault_schedule::{Change, Planned};
 use crate::config::setup::Setup;
-use crate::config::{Autoscale, ScaleUp, ScaledGroup};
+use crate::config::{Autoscale, ScaledGroup};
 
 /// A group may grow to so many servers at once, or to twice its size.
 const GROWS_TO: u32 = 4;
@@ -19,17 +20,11 @@ const GROWS_TO: u32 = 4;
 #[derive(Clone, Debug)]
 pub struct Autoscaler {
     group: ScaledGroup,
+    ticks: Ticks,
     /// Time between two decisions [quanta], as all times here.
     every: u64,
-    start: u64,
-    grace: u64,
-    down_after: u64,
-    /// With its times.
-    up: Option<(ScaleUp, [u64; 2])>,
     /// When it has added servers of late, and how many.
     added: VecDeque<(u64, u32)>,
-    /// Busy time of a server whose slots were all busy from one decision to the next [ns].
-    full_ns: Nanos,
     next: u64,
     /// For each server that it has asked for: since when it has taken requests, or from when on it will.
     since: Vec<u64>,
@@ -62,19 +57,12 @@ pub fn desired(rules: &Autoscale, servers: u32, seen: u32, down: u32, busy: u64)
 impl Autoscaler {
     pub fn all(setup: &Setup) -> Vec<Self> {
         let autoscaler = |group: &ScaledGroup| {
-            let Autoscale { every_ns, start_ns, down_after_ns, .. } = group.rules;
-            let every = setup.ticks.quantum_from(every_ns);
+            let every = setup.ticks.quantum_from(group.rules.every_ns);
             let none = vec![Some(0); group.ids.len()];
             Self {
                 every,
-                start: setup.ticks.quantum_from(start_ns),
-                grace: setup.ticks.quantum_from(group.grace_ns).max(1),
-                down_after: setup.ticks.quantum_from(down_after_ns),
-                up: group.rules.up.map(|up| {
-                    (up, [up.after_ns, up.every_ns].map(|ns| setup.ticks.quantum_from(ns)))
-                }),
+                ticks: setup.ticks,
                 added: VecDeque::new(),
-                full_ns: every * setup.ticks.quantum_ns * Nanos::from(group.slots),
                 next: every,
                 since: vec![0; group.count as usize],
                 busy_ns: [none.clone(), none],
@@ -122,22 +110,27 @@ impl Autoscaler {
         self.busy_ns[1] = now_ns;
         let servers = self.since.len() as u32;
         let busy_ns: u128 = seen.iter().flatten().copied().map(u128::from).sum();
-        let busy = (100 * busy_ns / u128::from(self.full_ns)) as u64;
+        // Busy time of a server whose slots were all busy from one decision to the next.
+        let full_ns = self.every * self.ticks.quantum_ns * Nanos::from(self.group.slots);
+        let busy = (100 * busy_ns / u128::from(full_ns)) as u64;
         let [seen, down] = [seen, down].map(|servers| servers.len() as u32);
         let asked = desired(&self.group.rules, servers, seen, down, busy);
         self.asked.push_back((quantum, asked));
-        let up_after = self.up.map_or(0, |(_, [after, _])| after);
-        self.asked.retain(|&(at, _)| at + up_after.max(self.down_after) >= quantum);
+        let Autoscale { up, down_after_ns, .. } = self.group.rules;
+        let up_after = self.ticks.quantum_from(up.map_or(0, |up| up.after_ns));
+        let down_after = self.ticks.quantum_from(down_after_ns);
+        self.asked.retain(|&(at, _)| at + up_after.max(down_after) >= quantum);
         let within = |time: u64| {
             let recent = self.asked.iter().filter(move |&&(at, _)| at + time >= quantum);
             recent.map(|&(_, asked)| asked)
         };
         // On the way down the highest number of late counts, on the way up the lowest.
-        let highest = within(self.down_after).max().unwrap_or(asked);
+        let highest = within(down_after).max().unwrap_or(asked);
         let lowest = within(up_after).min().unwrap_or(asked);
-        let size = match self.up {
+        let size = match up {
             None => highest.min(GROWS_TO.max(2 * servers)),
-            Some((up, [_, every])) => {
+            Some(up) => {
+                let every = self.ticks.quantum_from(up.every_ns);
                 self.added.retain(|&(at, _)| at + every > quantum);
                 let before = servers.saturating_sub(self.added.iter().map(|added| added.1).sum());
                 let share = u64::from(before) * u64::from(up.share_percent);
@@ -173,14 +166,16 @@ impl Autoscaler {
                 self.agenda.remove(&(since, id));
             } else {
                 self.agenda.insert((quantum, id), Change::Leave);
-                self.agenda.insert((quantum + self.grace, id), Change::Close);
+                let grace = self.ticks.quantum_from(self.group.grace_ns).max(1);
+                self.agenda.insert((quantum + grace, id), Change::Close);
             }
         }
         while self.since.len() < size as usize {
             let id = self.group.ids[self.since.len()];
             // The last server with this id may still have to close.
             let closes = self.agenda.keys().filter(|key| key.1 == id).map(|key| key.0 + 1).max();
-            let since = (quantum + self.start).max(closes.unwrap_or(0));
+            let start = self.ticks.quantum_from(self.group.rules.start_ns);
+            let since = (quantum + start).max(closes.unwrap_or(0));
             self.agenda.insert((since, id), Change::Join);
             self.since.push(since);
         }

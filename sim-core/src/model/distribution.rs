@@ -48,7 +48,7 @@ settings! {
         /// Two percentiles: a log-normal distribution through both, whose mean sets the capacity. Higher: less
         /// capacity.
         "quantiles" => Quantiles(
-            percentiles: Percentiles = Percentiles::EXAMPLE,
+            percentiles: Percentiles = Percentiles { p50_ns: Some(42e6), p99_ns: Some(300e6), ..Percentiles::default() },
             Brief("time", "two of mean, p50, p90, p95, p99, p999", Table), "none"
         );
         /// Pareto cut at `high`.
@@ -120,32 +120,6 @@ impl ServiceDistribution {
             Self::Empirical { quantiles } => {
                 pieces(quantiles).map(|(share, a, b)| share * f64::midpoint(a, b)).sum()
             }
-        }
-    }
-
-    /// Coefficient of variation: standard deviation over mean.
-    pub fn cv(&self) -> f64 {
-        let from_square = |square: f64| {
-            let mean = self.mean_ns();
-            // Rounding may leave a constant distribution slightly below 0.
-            (square / (mean * mean) - 1.0).max(0.0).sqrt()
-        };
-        match self {
-            Self::Constant { .. } => 0.0,
-            Self::Exponential { .. } => 1.0,
-            Self::Erlang { shape, .. } => 1.0 / f64::from(*shape).sqrt(),
-            Self::Hyperexponential { cv, .. } => *cv,
-            Self::Lognormal { moments } => moments.cv,
-            Self::Quantiles(percentiles) => percentiles.moments().cv,
-            Self::Uniform { low_ns, high_ns } => {
-                (high_ns - low_ns) / (high_ns + low_ns) / 3.0_f64.sqrt()
-            }
-            Self::BoundedPareto { low_ns, high_ns, alpha } => {
-                from_square(pareto_moment(*low_ns, *high_ns, *alpha, 2.0))
-            }
-            Self::Empirical { quantiles } => from_square(
-                pieces(quantiles).map(|(share, a, b)| share * (a * a + a * b + b * b) / 3.0).sum(),
-            ),
         }
     }
 
@@ -429,6 +403,36 @@ mod tests {
     use crate::base::goodness::{assert_moments, assert_uniform};
     use crate::base::rng::{Purpose, stream};
     use crate::model::distribution::*;
+
+    impl ServiceDistribution {
+        /// Coefficient of variation: standard deviation over mean.
+        fn cv(&self) -> f64 {
+            let from_square = |square: f64| {
+                let mean = self.mean_ns();
+                // Rounding may leave a constant distribution slightly below 0.
+                (square / (mean * mean) - 1.0).max(0.0).sqrt()
+            };
+            match self {
+                Self::Constant { .. } => 0.0,
+                Self::Exponential { .. } => 1.0,
+                Self::Erlang { shape, .. } => 1.0 / f64::from(*shape).sqrt(),
+                Self::Hyperexponential { cv, .. } => *cv,
+                Self::Lognormal { moments } => moments.cv,
+                Self::Quantiles(percentiles) => percentiles.moments().cv,
+                Self::Uniform { low_ns, high_ns } => {
+                    (high_ns - low_ns) / (high_ns + low_ns) / 3.0_f64.sqrt()
+                }
+                Self::BoundedPareto { low_ns, high_ns, alpha } => {
+                    from_square(pareto_moment(*low_ns, *high_ns, *alpha, 2.0))
+                }
+                Self::Empirical { quantiles } => from_square(
+                    pieces(quantiles)
+                        .map(|(share, a, b)| share * (a * a + a * b + b * b) / 3.0)
+                        .sum(),
+                ),
+            }
+        }
+    }
 
     const SAMPLES: usize = 400_000;
 

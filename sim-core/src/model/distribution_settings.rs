@@ -1,13 +1,8 @@
 //! How files state distributions, where that is more than their parameters.
 
 use super::distribution::{DelayDistribution, ServiceDistribution};
-use crate::document::checker::Checker;
-use crate::document::kinds::*;
-use crate::document::one_of::Alternatives;
-use crate::document::reader::{Item, SettingsReader};
-use crate::document::settings::{Keys, Settings, Written, rows, settings};
-use crate::document::units::{DURATION_NS_MAX, format_duration};
-use crate::document::values::text;
+use crate::document::prelude::*;
+use crate::document::units::DURATION_NS_MAX;
 
 /// Column suffixes of an empirical distribution's value and their lengths [ns].
 const VALUE_UNITS: [(&str, f64); 4] = [("_ns", 1.0), ("_us", 1e3), ("_ms", 1e6), ("_s", 1e9)];
@@ -112,15 +107,6 @@ settings! {
 }
 
 impl Percentiles {
-    pub(super) const EXAMPLE: Self = Self {
-        mean_ns: None,
-        p50_ns: Some(42e6),
-        p90_ns: None,
-        p95_ns: None,
-        p99_ns: Some(300e6),
-        p999_ns: None,
-    };
-
     /// The percentiles that are given [ns], each with the same percentile of the standard normal distribution.
     fn given(&self) -> Vec<(f64, f64)> {
         let all = [
@@ -179,7 +165,8 @@ pub(crate) struct Quantiles;
 impl Kind<Vec<(f64, f64)>> for Quantiles {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<(f64, f64)>> {
         let file = text(reader, item)?;
-        let csv = if file.contains('\n') { Ok(file) } else { (reader.read)(&file) };
+        let read = reader.read.ok_or_else(|| "no file can be named here".to_owned());
+        let csv = if file.contains('\n') { Ok(file) } else { read.and_then(|read| read(&file)) };
         match csv.and_then(|csv| parse_quantiles(&csv)) {
             Ok(quantiles) => Some(quantiles),
             Err(problem) => {
@@ -251,7 +238,8 @@ mod tests {
 
     #[test]
     fn two_percentiles_become_mean_and_cv() {
-        let Moments { mean_ns, cv } = Percentiles::EXAMPLE.moments();
+        let given = Percentiles { p50_ns: Some(42e6), p99_ns: Some(300e6), ..Default::default() };
+        let Moments { mean_ns, cv } = given.moments();
         let sigma = libm::log1p(cv * cv).sqrt();
         let median_ns = mean_ns * libm::exp(-0.5 * sigma * sigma);
         assert!((median_ns / 42e6 - 1.0).abs() < 1e-12, "{median_ns}");
@@ -259,7 +247,7 @@ mod tests {
         let p99_ns = median_ns * libm::exp(2.326_347_874 * sigma);
         assert!((p99_ns / 300e6 - 1.0).abs() < 1e-9, "{p99_ns}");
         // The same distribution by its mean and either of them.
-        let stated = Percentiles { mean_ns: Some(mean_ns), ..Percentiles::EXAMPLE };
+        let stated = Percentiles { mean_ns: Some(mean_ns), ..given };
         for stated in
             [Percentiles { p50_ns: None, ..stated }, Percentiles { p99_ns: None, ..stated }]
         {

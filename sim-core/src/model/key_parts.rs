@@ -5,9 +5,7 @@ use std::sync::Arc;
 use super::distribution::ServiceSampler;
 use super::key_popularity::Popularity;
 use crate::base::rng::mix;
-use crate::document::checker::Checker;
-use crate::document::kinds::{Tables, Within, count as whole};
-use crate::document::settings::{Keys, Settings, Written, settings};
+use crate::document::prelude::*;
 
 settings! {
     /// What requests ask for.

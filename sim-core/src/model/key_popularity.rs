@@ -7,8 +7,7 @@
 
 use crate::base::rng::{Rng, Stream};
 use crate::base::ziggurat::unit;
-use crate::document::kinds::{Within, at_least, count as whole};
-use crate::document::settings::settings;
+use crate::document::prelude::*;
 
 settings! {
     /// How popular keys are.

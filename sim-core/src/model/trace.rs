@@ -1,13 +1,7 @@
 //! Recorded arrivals: which file, in which format, and what is made of it.
 
 use crate::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
-use crate::document::checker::Checker;
-use crate::document::kinds::*;
-use crate::document::one_of::Alternatives;
-use crate::document::reader::{Item, Section, SettingsReader};
-use crate::document::settings::{Key, Keys, Settings, Written, rows, settings};
-use crate::document::units::{format_duration, parse_duration};
-use crate::document::values::text;
+use crate::document::prelude::*;
 
 settings! {
     /// A recorded workload in a file, plain or compressed with gzip or zstd.
@@ -48,16 +42,7 @@ fn format_keys(format: &mut TraceFormat, keys: &mut Keys<'_, '_, '_>) {
     match (format, keys) {
         (TraceFormat::Csv(columns), keys) => columns.keys(keys),
         (format, Keys::Read(reader, section)) => {
-            for key in [
-                "time",
-                "time_unit",
-                "service",
-                "service_unit",
-                "key",
-                "prompt",
-                "output",
-                "origin",
-            ] {
+            for key in keys_of::<CsvColumns>() {
                 let Some(item) = section.get(reader, key) else { continue };
                 let error = reader.refuse(&item, format!("`{}` knows its columns", format.word()));
                 error.fix = Some("leave it out, or write format = \"csv\"".into());
@@ -156,8 +141,6 @@ settings! {
     }
 }
 
-pub const FORMATS: [&str; 3] = *TraceFormat::WORDS.first_chunk().expect("three");
-
 const WINDOW_FORM: &str = "two times such as \"10s..70s\", the first one earlier";
 /// The unit of times that the log itself shows.
 pub const AUTO: Nanos = 0;
@@ -205,17 +188,15 @@ impl TraceConfig {
     }
 
     pub const fn states_key(&self) -> bool {
-        match &self.format {
-            TraceFormat::Csv(columns) => columns.key.is_some(),
-            TraceFormat::AccessLog { .. } | TraceFormat::Mooncake => true,
-        }
+        !matches!(self.format, TraceFormat::Csv(CsvColumns { key: None, .. }))
     }
 
     /// Which time of the file is 0.
     pub const fn origin(&self) -> TimeOrigin {
-        match &self.format {
-            TraceFormat::Csv(columns) => columns.origin,
-            TraceFormat::AccessLog { .. } | TraceFormat::Mooncake => TimeOrigin::First,
+        if let TraceFormat::Csv(columns) = &self.format {
+            columns.origin
+        } else {
+            TimeOrigin::First
         }
     }
 
@@ -236,16 +217,6 @@ impl TraceConfig {
     /// Arrivals a second in the run, where the scenario states those of the file.
     pub fn stated_rate(&self) -> Option<f64> {
         self.rate.map(|rate| rate * self.scale_rate)
-    }
-
-    /// The trace in `file`, as it is.
-    pub fn new(file: &str, format: TraceFormat) -> Self {
-        Self { file: file.to_owned(), format, ..Self::default() }
-    }
-
-    /// The trace as a scenario writes it: an inline table.
-    pub fn to_toml(&self) -> String {
-        Written::Table(Keys::written(|keys| self.clone().keys(keys))).to_string()
     }
 }
 

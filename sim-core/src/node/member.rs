@@ -110,7 +110,7 @@ impl Cluster {
         act(list, &mut Turn { rules, quantum: *quantum, stream, out });
         *due = list.next_due(rules);
         for (to, message) in out.messages.drain(..) {
-            let postage = Postage::new(message.bytes(), PACKET_PAYLOAD_BYTES, rules.loss);
+            let postage = Postage::new(message.bytes(), PACKET_PAYLOAD_BYTES, rules.config.loss);
             meters.members.messages += postage.packets;
             meters.members.bytes += postage.bytes;
             outbox.send(setup, meters, *quantum, to, Payload::Membership(message), postage);

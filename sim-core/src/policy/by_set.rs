@@ -97,7 +97,7 @@ impl BySet {
         &mut *self.policies[set]
     }
 
-    fn update_shares(&mut self, candidates: &Candidates<'_>, quantum: u64) {
+    fn update_shares(&mut self, candidates: &Candidates<'_>) {
         if self.pool_changes != Some(candidates.pool_changes()) {
             self.pool_changes = Some(candidates.pool_changes());
             self.pools.iter_mut().for_each(|pool| pool.members.clear());
@@ -113,7 +113,7 @@ impl BySet {
             SetState { healthy, all: all().count() as u32 }
         };
         let states: Vec<SetState> = self.pools.iter().map(count).collect();
-        let shares = self.share_out(&states, candidates, quantum);
+        let shares = self.share_out(&states, candidates);
         let before = std::mem::replace(&mut self.shares, shares);
         for (set, before) in before.iter().enumerate() {
             if self.shares[set].panics != before.panics {
@@ -126,12 +126,7 @@ impl BySet {
         }
     }
 
-    fn share_out(
-        &mut self,
-        states: &[SetState],
-        candidates: &Candidates<'_>,
-        quantum: u64,
-    ) -> Vec<Share> {
+    fn share_out(&mut self, states: &[SetState], candidates: &Candidates<'_>) -> Vec<Share> {
         let (rule, zones) = match &self.sets.rule {
             SetRule::Tiers { overprovisioning, panic } => {
                 return share_out(states, *overprovisioning, *panic);
@@ -152,7 +147,7 @@ impl BySet {
         let shares = rule.share_out(&Situation {
             names: &zones.names,
             servers: states,
-            nodes: zones.nodes_up(quantum),
+            nodes: zones.nodes_up(candidates.at_ns() / self.quantum_ns),
             nodes_all: zones.of_nodes.len() as u32,
             home: self.home,
             borrowed: self.borrowed.count,
@@ -179,7 +174,7 @@ impl Policy for BySet {
         let quantum = candidates.at_ns() / self.quantum_ns;
         if self.quantum != Some(quantum) {
             self.quantum = Some(quantum);
-            self.update_shares(candidates, quantum);
+            self.update_shares(candidates);
         }
         let mut left = unit(stream.next_u64());
         let drawn = self.shares.iter().position(|share| {

@@ -20,7 +20,6 @@ const STEPS: f64 = 16.0;
 const WEIGHT_MAX: f64 = 256.0;
 
 settings! {
-    #[derive(Eq)]
     pub struct FastWeightedRoundRobinConfig {
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }

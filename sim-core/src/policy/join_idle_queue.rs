@@ -13,7 +13,6 @@ use super::prelude::*;
 use crate::base::recent::Recent;
 
 settings! {
-    #[derive(Eq)]
     pub struct JoinIdleQueueConfig {
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }

@@ -7,7 +7,6 @@ use super::prelude::*;
 use super::ranking::Watch;
 
 settings! {
-    #[derive(Eq)]
     pub struct LeastConnectionsInTurnsConfig {
         .. nginx: NginxConfig = NginxConfig::default();
     }

@@ -20,7 +20,6 @@ const SLOWEST_MS: u64 = 5_000;
 const STEP_MS: u64 = 20;
 
 settings! {
-    #[derive(Eq)]
     pub struct LeastTimeConfig {
         /// The age of requests in flight counts as response time. true: a server that stops answering is noticed
         /// sooner.

@@ -12,7 +12,6 @@ use crate::base::ziggurat::Exponential;
 use crate::messages::Report;
 
 settings! {
-    #[derive(Eq)]
     pub struct LowestLatencyConfig {
         /// Correct the reported load by the node's own requests since. false: nodes herd until the next
         /// heartbeat.
@@ -21,9 +20,7 @@ settings! {
         "ties" => ties: LatencyTies = LatencyTies::Random, OneOf;
         "capacity_gate" => capacity_gate: bool = true, Gate;
     }
-}
 
-settings! {
     #[derive(Copy, Eq)]
     pub enum LatencyTies {
         "random" => Random;

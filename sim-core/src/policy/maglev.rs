@@ -14,7 +14,6 @@ use crate::model::hashing::maglev::{is_prime, next_prime};
 const TABLE_MAX: u32 = 5_000_011;
 
 settings! {
-    #[derive(Eq)]
     pub struct MaglevConfig {
         /// Places in the table. More: shares follow weights more closely, and more memory.
         "table_size" => table_size: u32 = 65_537, Within(

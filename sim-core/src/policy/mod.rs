@@ -49,6 +49,7 @@ mod score;
 mod by_set; // any policy, over servers in priority levels or zones
 pub mod fallback; // the fallback server
 
+#[cfg(test)]
 pub use lowest_latency::tie_step;
 pub use registry::{Growth, Needs, Parameters};
 
@@ -56,20 +57,15 @@ use std::ops::{Deref, DerefMut};
 
 use bevy_ecs::prelude::Component;
 
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::Stream;
-use crate::base::time::Nanos;
 use crate::messages::Report;
-use crate::messages::attempt_result::AttemptResult;
-use crate::messages::load_signal::SignalMessage;
 use by_set::BySet;
-use fleet::Fleet;
 use lowest_latency::LowestLatency;
-use random::Random;
+use prelude::*;
+use random::RandomConfig;
 use ranking::Watch;
 use round_robin::RoundRobin;
 use two_choices::TwoChoices;
-use view::{Candidates, ServerState, View};
+use view::View;
 
 /// What a policy file needs.
 pub mod prelude {
@@ -83,7 +79,7 @@ pub mod prelude {
     pub use crate::base::time::{MILLISECOND, Nanos, SECOND};
     pub use crate::document::checker::{Checker, SERVER_COUNTS};
     pub use crate::document::kinds::{
-        DURATION, Flag, OneOf, Or, POSITIVE_TIME, TIME, Within, Words, above, at_least, count,
+        Flag, OneOf, Or, POSITIVE_TIME, TIME, Within, Words, above, at_least, count,
     };
     pub use crate::document::settings::settings;
     pub use crate::messages::attempt_result::{AttemptResult, Status};
@@ -154,7 +150,7 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
 #[derive(Component, Debug)]
 pub enum SelectionIndex {
     LowestLatency(LowestLatency),
-    Random(Random),
+    Random(RandomConfig),
     RoundRobin(RoundRobin),
     TwoChoices(TwoChoices),
     Boxed(Box<dyn Policy>),

@@ -121,7 +121,7 @@ fn set<K: Ord + Copy, V>(list: &mut Vec<(K, V)>, key: K, value: Option<V>) {
 }
 
 /// All servers. As a policy: smooth weighted round robin.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Peers {
     all: Vec<Peer>,
     config: NginxConfig,
@@ -165,24 +165,8 @@ impl Peers {
         let mut counts = [false; FailureKind::COUNT];
         let always = [FailureKind::Refused, FailureKind::Lost, FailureKind::TimedOut];
         always.iter().chain(&fleet.retry_on).for_each(|&kind| counts[kind as usize] = true);
-        Self {
-            all: fleet.weights.iter().map(peer).collect(),
-            config,
-            counts,
-            is_single: false,
-            classes,
-            queues: Vec::new(),
-            places: BTreeMap::new(),
-            entered: 0,
-            open: Vec::new(),
-            weak: Vec::new(),
-            selected: None,
-            parked: Vec::new(),
-            parked_above: f64::INFINITY,
-            watch: Watch::default(),
-            due: BinaryHeap::new(),
-            fades_ns: None,
-        }
+        let all = fleet.weights.iter().map(peer).collect();
+        Self { all, config, counts, classes, parked_above: f64::INFINITY, ..Self::default() }
     }
 
     pub fn weight(&self, server: u32) -> f64 {

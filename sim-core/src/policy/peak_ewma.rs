@@ -15,7 +15,6 @@ use super::prelude::*;
 const UNKNOWN: f64 = (i64::MAX >> 16) as f64;
 
 settings! {
-    #[derive(Eq)]
     pub struct PeakEwmaConfig {
         /// Time constant with which old round trips are forgotten. Shorter: slow servers are tried again sooner.
         "tau" => tau_ns: Nanos = 10 * SECOND, POSITIVE_TIME;

@@ -6,7 +6,6 @@
 use super::prelude::*;
 
 settings! {
-    #[derive(Eq)]
     pub struct PickFirstConfig {
         /// Each node has the servers in an order of its own, as many name servers give them. false: all nodes take
         /// the first one in the file.

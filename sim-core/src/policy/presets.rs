@@ -3,9 +3,7 @@
 use std::sync::LazyLock;
 
 use super::registry::PolicyConfig;
-use crate::document::reader::{Section, SettingsReader, Texts};
-use crate::document::settings::Keys;
-use crate::document::toml_tree::{Entry, Node, Text, Value, parse_file};
+use crate::document::prelude::*;
 
 /// A policy of a real system.
 #[derive(Clone, Debug)]
@@ -112,7 +110,7 @@ fn of_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) ->
 
 fn tree(settings: &[Setting]) -> Node {
     let lines = settings.iter().map(|own| format!("{} = {}\n", own.key, own.value));
-    parse_file(&lines.collect::<String>(), Text::BuiltIn).expect("defaults are TOML")
+    Node::built_in(&lines.collect::<String>())
 }
 
 impl Setting {
@@ -145,8 +143,7 @@ impl Preset {
         if let Value::Table(entries) = &mut node.value {
             entries.extend_from_slice(given);
         }
-        let no_file = |_: &str| Err(String::new());
-        let mut reader = SettingsReader::new(&no_file, Texts::default());
+        let mut reader = SettingsReader::default();
         let mut policy = PolicyConfig::named(self.policy).expect("a preset has a policy");
         policy.keys(&mut Keys::Read(&mut reader, &mut Section::root(&node)));
         policy

@@ -10,16 +10,14 @@ settings! {
 
 impl Parameters for RandomConfig {
     fn build(&self, _: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        SelectionIndex::Random(Random(self.clone()))
+        SelectionIndex::Random(self.clone())
     }
 }
 
-#[derive(Debug)]
-pub struct Random(RandomConfig);
-
-impl Policy for Random {
+/// It has no state.
+impl Policy for RandomConfig {
     #[inline]
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        candidates.draw_eligible(self.0.capacity_gate, stream).map(ServerId)
+        candidates.draw_eligible(self.capacity_gate, stream).map(ServerId)
     }
 }

@@ -3,18 +3,13 @@
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};
 
-use super::fleet::Fleet;
-use super::{SelectionIndex, presets};
-use crate::base::ids::NodeId;
-use crate::base::rng::Stream;
-use crate::document::checker::Checker;
+use super::prelude::*;
+use super::presets;
 use crate::document::settings::Settings;
-use crate::messages::load_signal::{Listeners, Notice};
 
 pub use super::custom::CustomPolicy;
 pub use super::lowest_latency::LatencyTies;
 pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, Setting, System, Variant};
-pub use super::two_choices::{DrawTies, LoadSignal};
 
 /// What a policy needs besides heartbeats and its own in-flight counts. The rest is not simulated and costs nothing.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]

@@ -11,7 +11,6 @@ use crate::model::hashing::Ring;
 const RING_MAX: u64 = 8_388_608;
 
 settings! {
-    #[derive(Eq)]
     pub struct RingHashConfig {
         /// Points on the ring, at least. More: shares follow weights more closely, and more memory.
         "minimum_ring_size" => minimum_ring_size: u32 = 1_024, count(1..=RING_MAX).of("points");

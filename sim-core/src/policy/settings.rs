@@ -7,11 +7,8 @@
 use super::presets::{self, PRESETS, SYSTEMS, System, Variant};
 use super::registry::{POLICIES, PolicyConfig, PresetPolicy};
 use crate::base::text::lasting;
-use crate::document::kinds::{Flag, Kind};
-use crate::document::reader::{Item, Section, SettingsReader, enter, join};
-use crate::document::settings::{Key, Keys, Written};
-use crate::document::toml_tree::Value;
-use crate::document::values::{text, word};
+use crate::document::prelude::*;
+use crate::document::reader::enter;
 
 const PRESET: &str = "preset";
 /// In a table with a name of its own: the policy, preset or system that it is.
@@ -76,13 +73,13 @@ fn named(
     names: impl Iterator<Item = &'static str>,
     custom: &[PolicyConfig],
 ) -> Vec<PolicyConfig> {
-    let names: Vec<_> = names.map(|name| (name, name)).collect();
+    let names: Vec<_> = names.collect();
     let nodes = match &item.node.value {
         Value::List(nodes) => &nodes[..],
         _ => std::slice::from_ref(item.node),
     };
     let items = nodes.iter().map(|node| Item { path: item.path.clone(), node });
-    items.filter_map(|item| called(word(reader, &item, &names)?, custom)).collect()
+    items.filter_map(|item| called(word(reader, &item, names.iter().copied())?, custom)).collect()
 }
 
 fn tables(
@@ -95,10 +92,7 @@ fn tables(
         section.get(reader, name);
     }
     section.allow(names(custom));
-    let Value::Table(entries) = &item.node.value else {
-        section.close(reader);
-        return Vec::new();
-    };
+    let entries = item.node.entries();
     let renamed = entries.iter().filter(|entry| entry.node.get(OF).is_some());
     section.allow(renamed.map(|entry| lasting(&entry.key)));
     section.close(reader);
@@ -113,9 +107,7 @@ fn tables(
             continue;
         }
         let mut section = Section::open(reader, &inner);
-        let of = section.read(reader, OF, |reader, item| {
-            word(reader, item, &names(custom).map(|name| (name, name)).collect::<Vec<_>>())
-        });
+        let of = section.read(reader, OF, |reader, item| word(reader, item, names(custom)));
         let name = of.unwrap_or(&entry.key);
         if let Some(mut policy) = called(name, custom) {
             let variant = System::of(name).map(|system| variant(system, reader, &mut section));
@@ -125,8 +117,9 @@ fn tables(
             policy.keys(&mut Keys::Read(reader, &mut section));
             section.close(reader);
             // Reading has given the keys that are left out the defaults of the policy, not those of the preset.
-            if let (PolicyConfig::Preset(_), Value::Table(given)) = (&policy, &entry.node.value) {
-                policy = presets::called(name, variant, given).expect("it was found");
+            if let PolicyConfig::Preset(_) = policy {
+                policy =
+                    presets::called(name, variant, entry.node.entries()).expect("it was found");
             }
             let is_renamed = entry.key != policy.name() && of.is_some();
             policies.push(if is_renamed { policy.renamed(lasting(&entry.key)) } else { policy });

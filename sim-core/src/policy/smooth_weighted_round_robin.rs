@@ -7,7 +7,6 @@ use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
 
 settings! {
-    #[derive(Eq)]
     pub struct SmoothWeightedRoundRobinConfig {
         .. nginx: NginxConfig = NginxConfig::default();
     }

@@ -10,7 +10,6 @@ use super::view::View;
 use crate::base::rng::distinct_pair;
 
 settings! {
-    #[derive(Eq)]
     pub struct TwoChoicesConfig {
         /// How many are drawn. More: better with fresh views, herds with stale ones.
         "choices" => choices: Option<u32> = Some(2),

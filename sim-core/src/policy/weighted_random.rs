@@ -9,7 +9,6 @@ use super::prelude::*;
 use super::view::draw_weighted;
 
 settings! {
-    #[derive(Eq)]
     pub struct WeightedRandomConfig {
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
@@ -29,8 +28,16 @@ struct WeightedRandom {
 }
 
 impl Policy for WeightedRandom {
+    /// Some blind draws, then one scan of all servers: both follow the weights of the eligible servers.
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        self.draw.draw_eligible(candidates, self.capacity_gate, stream).map(ServerId)
+        for _ in 0..BLIND_DRAWS {
+            let server = self.draw.draw(candidates, stream)?;
+            if candidates.is_eligible(server, self.capacity_gate) {
+                return Some(ServerId(server));
+            }
+        }
+        let eligible = candidates.eligible(self.capacity_gate);
+        draw_weighted(eligible.map(|server| (ServerId(server), self.draw.weight(server))), stream)
     }
 }
 
@@ -57,22 +64,6 @@ impl WeightedDraw {
             self.table = AliasTable::new(&weights);
         }
         (self.members.len > 0).then(|| self.members.server(self.table.draw(stream.next_u64())))
-    }
-
-    /// Some blind draws, then one scan of all servers: both follow the weights of the eligible servers.
-    pub fn draw_eligible(
-        &mut self,
-        candidates: &Candidates<'_>,
-        gate: bool,
-        stream: &mut Stream,
-    ) -> Option<u32> {
-        for _ in 0..BLIND_DRAWS {
-            let server = self.draw(candidates, stream)?;
-            if candidates.is_eligible(server, gate) {
-                return Some(server);
-            }
-        }
-        draw_weighted(candidates.eligible(gate).map(|s| (s, self.weight(s))), stream)
     }
 }
 

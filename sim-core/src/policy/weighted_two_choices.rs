@@ -13,7 +13,6 @@ use super::weighted_random::WeightedDraw;
 const TRIES: u32 = 20;
 
 settings! {
-    #[derive(Eq)]
     pub struct WeightedTwoChoicesConfig {
         .. nginx: NginxConfig = NginxConfig::default();
     }

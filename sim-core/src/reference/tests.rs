@@ -8,7 +8,7 @@ use rayon::prelude::*;
 
 use super::simulate as simulate_reference;
 use crate::base::rng::{Purpose, RngExt, Stream, stream};
-use crate::config::keys::POLICIES;
+use crate::config::POLICIES;
 use crate::config::setup::Setup;
 use crate::config::{Arrivals, PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};

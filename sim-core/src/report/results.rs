@@ -7,12 +7,13 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::columns::{METRICS, Metric, metric};
+use super::columns::{METRICS, Metric};
 use super::stability::{Growth, Verdict, judge};
 use crate::base::latency_table::LatencyTable;
 use crate::base::statistics::{
     CONFIDENCE, Interval, PairedDifference, mean_interval, paired_difference, pairs,
 };
+use crate::base::text::unique;
 use crate::config::{FleetBehind, PolicyConfig, Scenario};
 use crate::model::result::RunResult;
 
@@ -158,11 +159,7 @@ impl Point {
     pub fn behind(&self) -> Vec<Self> {
         let run = |run: &Run, place: usize| Run {
             replication: run.replication,
-            outcome: run
-                .outcome
-                .as_ref()
-                .map_err(Clone::clone)
-                .map(|own| own.behind[place].clone()),
+            outcome: run.outcome.clone().map(|mut own| own.behind.swap_remove(place)),
             details: run.details.as_ref().map(|run| Arc::clone(&run.behind[place])),
         };
         let point = |place: usize| Self {
@@ -301,13 +298,7 @@ impl Results {
 
     /// The labels of all policies, each once, in the order of their first points.
     pub fn policies(&self) -> Vec<&str> {
-        let mut policies: Vec<&str> = Vec::new();
-        for point in &self.points {
-            if !policies.contains(&&*point.policy) {
-                policies.push(&point.policy);
-            }
-        }
-        policies
+        unique(self.points.iter().map(|point| point.policy.as_str()))
     }
 
     /// Most runs of a point.
@@ -325,29 +316,6 @@ impl Results {
 /// Whether a metric depends on the length of the run unless there is a steady state.
 pub fn needs_steady_state(metric: &str) -> bool {
     ["latency_ms", "wait_ms"].iter().any(|part| metric.contains(part))
-}
-
-/// A point of two metrics and more, for tests of what is made of results.
-///
-/// # Panics
-/// If there is no such metric.
-pub fn example(policy: &str, values: &[&str], runs: &[&[(&str, f64)]]) -> Point {
-    let text = "name = 'example'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
-                servers = [{ capacity = 1, service.constant.mean = '10ms' }]";
-    let scenario = Scenario::parse(text, &[], &|_| Err(String::new())).expect("valid");
-    let run = |(replication, given): (u32, &&[(&str, f64)])| {
-        let mut metrics = vec![None; METRICS.len()];
-        for (name, value) in *given {
-            metrics[place(metric(name).expect(name).name).expect(name)] = Some(*value);
-        }
-        let outcome = Ok(Figures { metrics, ..Figures::default() });
-        Run { replication, outcome, details: None }
-    };
-    Point {
-        values: values.iter().map(|value| (*value).to_owned()).collect(),
-        runs: (0..).zip(runs).map(run).collect(),
-        ..Point::new(Arc::new(scenario), 0, policy.to_owned())
-    }
 }
 
 #[cfg(test)]
@@ -368,7 +336,15 @@ mod tests {
             let mut second = vec![(name, 5_000.0), ("in_flight", unfinished), ("arrived", 100.0)];
             second.extend(waited_ms.map(|waited| ("unfinished_ms_min", waited)));
             let first = [(name, 300.0), ("in_flight", 0.0), ("arrived", 100.0)];
-            let found = example("random", &[], &[&first, &second]).estimate(name);
+            let run = |given: &[(&str, f64)]| {
+                let value =
+                    |metric: &Metric| Some(given.iter().find(|one| one.0 == metric.name)?.1);
+                let figures =
+                    Figures { metrics: METRICS.iter().map(value).collect(), ..Figures::default() };
+                Run { replication: 0, outcome: Ok(figures), details: None }
+            };
+            let point = Point::new(Arc::new(crate::tests::fleet("")), 0, String::new());
+            let found = Point { runs: vec![run(&first), run(&second)], ..point }.estimate(name);
             let found = found.expect("two values");
             assert_eq!((found.mean, found.is_lower_bound), (2_650.0, expected), "{name}");
         }

@@ -4,7 +4,7 @@ use rayon::prelude::*;
 use toml::{Table, Value};
 
 use crate::base::time::Nanos;
-use crate::config::keys::POLICIES;
+use crate::config::POLICIES;
 use crate::config::{PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::model::result::RunResult;

@@ -2,7 +2,6 @@
 
 use std::iter::successors;
 
-use comfy_table::{CellAlignment, Table, presets};
 use sim_core::base::statistics::Interval;
 use sim_core::base::time::{MILLISECOND, Nanos};
 use sim_core::config::{
@@ -11,11 +10,11 @@ use sim_core::config::{
 };
 use sim_core::document::toml_tree::name;
 use sim_core::model::failure::FailureKind;
+use sim_core::report::metric;
 use sim_core::report::results::{Point, Results};
 use sim_core::report::worst::worst;
-use sim_core::report::{Metric, metric};
 
-use crate::output::{listed, number};
+use crate::output::{self, listed, number};
 
 /// Retries make no storm if a fleet gets so many times the requests that it would get without them.
 const FEW: f64 = 1.5;
@@ -280,21 +279,14 @@ pub fn table(results: &Results) -> String {
         ["success_rate", "latency_ms_p99", "utilisation"].map(|name| metric(name).expect(name));
     let mut text = String::new();
     for point in results.points.iter().filter(|point| !point.scenario.behind.is_empty()) {
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING);
+        let rows = Layer::all(point).into_iter().map(|Layer { name, point, attempts, .. }| {
+            let mean = |name| Some(Interval { half_width: None, ..point.estimate(name)? });
+            let cells = shown.map(|metric| number::if_known(mean(metric.name), metric.unit));
+            [name, format!("{attempts:.2}")].into_iter().chain(cells)
+        });
+        let mut table = output::table(rows, 1..usize::MAX);
         let header = [&*point.policy, "attempts a request"].into_iter();
         table.set_header(header.chain(shown.map(|metric| metric.name)));
-        for Layer { name, point, attempts, .. } in Layer::all(point) {
-            let cell = |metric: &Metric| {
-                let found = point.estimate(metric.name);
-                let found = found.map(|found| Interval { half_width: None, ..found });
-                found.map_or("-".to_owned(), |found| number::estimate(&found, metric.unit))
-            };
-            table.add_row([name, format!("{attempts:.2}")].into_iter().chain(shown.map(cell)));
-        }
-        for column in table.column_iter_mut().skip(1) {
-            column.set_cell_alignment(CellAlignment::Right);
-        }
         text.extend(["\n", &table.trim_fmt(), "\n"]);
     }
     text

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::ops::Range;
 
 use bench_harness::sweep::replications::Replications;
-use comfy_table::{CellAlignment, LineStyle, Table, TableStyle};
+use comfy_table::{LineStyle, Table, TableStyle};
 use lbsim_import::trace::SkippedLines;
 use sim_core::base::statistics::Interval;
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario, TraceConfig};
@@ -17,7 +17,7 @@ use sim_core::report::{METRICS, Metric, Point, Results, needs_steady_state};
 use super::expect::Check;
 use super::{fleet, layers, limits};
 use crate::comparison::{Judge, POLICY, compare};
-use crate::output::{chart, metrics, number};
+use crate::output::{self, chart, metrics, number};
 
 /// Stands after comparisons without faults: in an outage the worst may be best.
 pub const CALM: &str = "all this holds while nothing breaks: `lbsim drill` tries what may\n";
@@ -296,22 +296,16 @@ fn zones(results: &Results) -> Vec<Vec<String>> {
 }
 
 fn table(points: &[Point], shown: &[&Metric], zones: Vec<Vec<String>>) -> Table {
-    let mut table = Table::new();
-    table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
     let row = |name: &str, cell: &dyn Fn(&Point) -> String| {
         std::iter::once(name.to_owned()).chain(points.iter().map(cell)).collect::<Vec<_>>()
     };
+    let figures = shown.iter().map(|Metric { name, unit, .. }| {
+        row(name, &|policy| cell(policy, name, unit, policy.estimate(name).as_ref()))
+    });
+    let rows = [row("verdict", &Point::status)].into_iter().chain(figures).chain(zones);
+    let mut table = output::table(rows, 1..usize::MAX);
+    table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
     table.set_header(row("", &|point| point.policy.clone()));
-    table.add_row(row("verdict", &Point::status));
-    for metric in shown {
-        let &Metric { name, unit, .. } = *metric;
-        table
-            .add_row(row(name, &|policy| cell(policy, name, unit, policy.estimate(name).as_ref())));
-    }
-    table.add_rows(zones);
-    for column in table.column_iter_mut().skip(1) {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
     table
 }
 

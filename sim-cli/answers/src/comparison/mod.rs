@@ -5,7 +5,7 @@ mod ranking; // the best alternative in each setting
 mod curve; // how much load is too much, how few servers too few
 mod text; // rankings for people
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use curve::Amount;
 pub use ranking::{Alternative, Comparison, POLICY, Setting, compare, key, tabulate};

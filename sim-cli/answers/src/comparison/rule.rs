@@ -146,9 +146,8 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
 
 #[cfg(test)]
 mod tests {
-    use sim_core::report::results::example;
-
     use super::*;
+    use crate::comparison::tests::example;
 
     /// Alternative 0 has the better values of the judge. The other one answers 99 %, without false alarms.
     #[test]

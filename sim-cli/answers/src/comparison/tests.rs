@@ -1,9 +1,11 @@
 //! Comparisons of results written by hand.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 use sim_core::config::Scenario;
-use sim_core::report::Results;
-use sim_core::report::results::example;
+use sim_core::report::results::{Figures, Run};
+use sim_core::report::{METRICS, Point, Results};
 
 use super::{Comparison, Judge, compare, judge, judge_named, key};
 
@@ -11,6 +13,27 @@ use super::{Comparison, Judge, compare, judge, judge_named, key};
 /// that. `twin` differs from `fast` by chance, in the first setting. `hasty` is faster, but answers fewer requests. `drowned`
 /// has the lowest latency, but no steady state.
 const RUNS: &str = include_str!("runs.csv");
+
+/// A point of two metrics and more, for tests of what is made of results.
+pub fn example(policy: &str, values: &[&str], runs: &[&[(&str, f64)]]) -> Point {
+    let text = "name = 'example'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
+                servers = [{ capacity = 1, service.constant.mean = '10ms' }]";
+    let scenario = Scenario::parse(text, &[], &|_| Err(String::new())).expect("valid");
+    let run = |(replication, given): (u32, &&[(&str, f64)])| {
+        let mut metrics = vec![None; METRICS.len()];
+        for (name, value) in *given {
+            metrics[METRICS.iter().position(|metric| metric.name == *name).expect(name)] =
+                Some(*value);
+        }
+        let outcome = Ok(Figures { metrics, ..Figures::default() });
+        Run { replication, outcome, details: None }
+    };
+    Point {
+        values: values.iter().map(|value| (*value).to_owned()).collect(),
+        runs: (0..).zip(runs).map(run).collect(),
+        ..Point::new(Arc::new(scenario), 0, policy.to_owned())
+    }
+}
 
 /// The results in a table with axes, `policy`, and metrics. Runs without a success rate have failed.
 fn results(table: &str) -> Results {

@@ -3,16 +3,16 @@
 use std::cmp::{Ordering, Reverse};
 use std::fmt::Write;
 
-use comfy_table::{CellAlignment, Table, presets};
 use sim_core::base::statistics::Interval;
 use sim_core::base::statistics::ranking::Direction;
+use sim_core::base::text::unique;
 use sim_core::report::stability::Verdict;
 
 use super::POLICY;
 use super::curve::{Amount, Curve};
 use super::ranking::{Alternative, Comparison, Setting};
 use super::rule::UNCERTAIN;
-use crate::output::{listed, number};
+use crate::output::{self, listed, number};
 
 /// The longest bar of a curve [characters].
 const BAR: f64 = 30.0;
@@ -156,7 +156,7 @@ impl Comparison<'_> {
             } else {
                 format!(" ({})", remarks.join(", "))
             };
-            estimated(step, unit) + &remarks
+            number::if_known(step.estimate, unit) + &remarks
         };
         let (first, last) = (steps[0], steps[kept.saturating_sub(1)]);
         let level = match *kept {
@@ -235,38 +235,33 @@ fn percent(percent: Option<f64>) -> String {
 }
 
 fn table(unit: &str, setting: &Setting<'_>) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING);
     let row = |other: &Alternative<'_>, text: String| {
         let texts = std::iter::once(text).chain(remarks(other)).filter(|text| !text.is_empty());
-        [format!("   {}", other.name), estimated(other, unit), texts.collect::<Vec<_>>().join(", ")]
+        [
+            format!("   {}", other.name),
+            number::if_known(other.estimate, unit),
+            texts.collect::<Vec<_>>().join(", "),
+        ]
     };
     if let Some(Curve { steps, .. }) = setting.curve() {
         let mean = |step: &Alternative<'_>| step.estimate.map_or(0.0, |estimate| estimate.mean);
         let highest = steps.iter().map(|step| mean(step)).fold(f64::MIN_POSITIVE, f64::max);
         let bar = |step| "█".repeat((BAR * mean(step) / highest).round() as usize);
-        table.add_rows(steps.iter().map(|step| {
+        let rows = steps.iter().map(|step| {
             let [name, estimate, remarks] = row(step, busy(step).unwrap_or_default());
             [name, estimate, format!("{} {remarks}", bar(step))]
-        }));
-    } else {
-        table.add_rows(setting.ranked().into_iter().map(|alternative| {
-            let finding = alternative.finding().replace('_', " ");
-            let difference = alternative.difference.map(|difference| {
-                let difference = number::estimate(&difference.interval, unit);
-                format!(": {difference}{}", percent(alternative.percent))
-            });
-            row(alternative, finding + &difference.unwrap_or_default())
-        }));
+        });
+        return output::table(rows, 1..2).trim_fmt();
     }
-    if let Some(estimates) = table.column_mut(1) {
-        estimates.set_cell_alignment(CellAlignment::Right);
-    }
-    table.trim_fmt()
-}
-
-fn estimated(alternative: &Alternative<'_>, unit: &str) -> String {
-    alternative.estimate.map_or("-".to_owned(), |mean| number::estimate(&mean, unit))
+    let rows = setting.ranked().into_iter().map(|alternative| {
+        let finding = alternative.finding().replace('_', " ");
+        let difference = alternative.difference.map(|difference| {
+            let difference = number::estimate(&difference.interval, unit);
+            format!(": {difference}{}", percent(alternative.percent))
+        });
+        row(alternative, finding + &difference.unwrap_or_default())
+    });
+    output::table(rows, 1..2).trim_fmt()
 }
 
 /// Under which condition a number is enough.
@@ -301,13 +296,10 @@ fn all(settings: usize) -> String {
 
 /// `a and b are best in 3 of 4 settings, c in 1`; `axis` stands before the first name.
 fn tally(axis: &str, settings: &[Setting<'_>]) -> String {
-    let mut counts: Vec<(&str, usize)> = Vec::new();
-    for leader in settings.iter().flat_map(Setting::leaders) {
-        match counts.iter_mut().find(|(name, _)| *name == leader.name) {
-            Some((_, count)) => *count += 1,
-            None => counts.push((&leader.name, 1)),
-        }
-    }
+    let leaders: Vec<_> = settings.iter().flat_map(Setting::leaders).collect();
+    let names = unique(leaders.iter().map(|leader| leader.name.as_str())).into_iter();
+    let count = |name| (name, leaders.iter().filter(|leader| leader.name == name).count());
+    let mut counts: Vec<(&str, usize)> = names.map(count).collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let total = settings.len();
     let text = |(rank, equal): (usize, &[(&str, usize)])| {
@@ -337,9 +329,10 @@ fn tally(axis: &str, settings: &[Setting<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::report::results::{Results, example};
+    use sim_core::report::Results;
 
     use super::*;
+    use crate::comparison::tests::example;
     use crate::comparison::{compare, judge};
 
     #[test]

@@ -37,7 +37,7 @@ pub fn json(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
             "column": start.map(|(_, column)| column),
             "end_line": end.map(|(line, _)| line),
             "end_column": end.map(|(_, column)| column),
-            "text": title(error),
+            "text": error.to_string(),
             "allowed": error.allowed,
             "fix": error.fix,
         })
@@ -50,10 +50,6 @@ fn place(text: &str, at: usize) -> (usize, usize) {
     let before = text.get(..at).unwrap_or(text);
     let line = before.rsplit('\n').next().unwrap_or_default();
     (before.matches('\n').count() + 1, line.chars().count() + 1)
-}
-
-fn title(ConfigError { key, problem, .. }: &ConfigError) -> String {
-    if key.is_empty() { problem.clone() } else { format!("{key}: {problem}") }
 }
 
 /// The text that an error is in.
@@ -69,7 +65,7 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     let ConfigError { span, found, allowed, fix, .. } = error;
     let (path, text) = source(base, sweep, error);
     let path = path.to_string_lossy();
-    let mut group = Group::with_title(Level::ERROR.primary_title(title(error)));
+    let mut group = Group::with_title(Level::ERROR.primary_title(error.to_string()));
     if let Some(span) = span {
         let annotation = AnnotationKind::Primary.span(visible(text, span));
         group = group.element(Snippet::source(text).path(&*path).annotation(annotation));

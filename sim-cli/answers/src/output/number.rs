@@ -20,6 +20,11 @@ pub fn estimate(interval: &Interval, unit: &str) -> String {
     }
 }
 
+/// The same, or `-` if it is unknown.
+pub fn if_known(interval: Option<Interval>, unit: &str) -> String {
+    interval.map_or("-".to_owned(), |interval| estimate(&interval, unit))
+}
+
 /// Whether a difference between numbers as large as `value` is only a rounding error.
 pub fn is_rounding(difference: f64, value: f64) -> bool {
     difference.abs() <= 1e-12 * value.abs()

@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn each_fault_has_words_in_the_picture() {
-        for kind in sim_core::config::keys::FAULTS {
+        for kind in sim_core::config::FaultKind::WORDS {
             assert!(include_str!("picture.js").contains(&format!("{kind}: '")), "{kind}");
         }
     }

@@ -13,6 +13,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::{StoreError, failed};
 use bench_harness::files::{begin, check_replaceable, write_whole};
+use bench_harness::folder::{points_csv, runs_csv};
+use sim_core::base::text::unique;
 use sim_core::base::time::show;
 use sim_core::config::Scenario;
 use sim_core::report::Results;
@@ -276,10 +278,16 @@ fn quoted(argument: &str) -> String {
     format!("'{}'", argument.replace('\'', "'\\''"))
 }
 
+/// The table that has all numbers: of a sweep its points, else the runs.
 fn numbers(subject: &Subject<'_>) -> String {
-    let (name, text) = subject.numbers();
+    let mut text = Vec::new();
+    let (name, written) = match subject.scenario() {
+        None => ("points.csv", points_csv(subject.results, &mut text)),
+        Some(_) => ("runs.csv", runs_csv(subject.results, &mut text)),
+    };
+    written.expect("memory takes it");
     let content = if text.len() <= NUMBERS_MAX {
-        format!("<pre>{}</pre>", escape(&text))
+        format!("<pre>{}</pre>", escape(&String::from_utf8_lossy(&text)))
     } else {
         format!("<p>They are too many for this page: see {name} in the folder of the results.</p>")
     };
@@ -305,24 +313,15 @@ fn ordered<'c>(setting: &'c Setting<'_>) -> Ordered<'c> {
 
 /// The alternatives of all settings: first those that are best in most settings, then by their mean rank.
 fn best_first<'c>(comparison: &'c Comparison<'_>) -> Vec<&'c str> {
-    let mut found: Vec<(&str, usize, Vec<usize>)> = Vec::new();
-    for setting in &comparison.settings {
-        let leaders: Vec<&str> =
-            setting.leaders().iter().map(|leader| leader.name.as_str()).collect();
-        for (rank, alternative) in setting.ranked().into_iter().enumerate() {
-            let known = found.iter().position(|(name, ..)| *name == alternative.name);
-            let known = known.unwrap_or_else(|| {
-                found.push((&alternative.name, 0, Vec::new()));
-                found.len() - 1
-            });
-            found[known].1 += usize::from(leaders.contains(&alternative.name.as_str()));
-            found[known].2.push(rank);
-        }
-    }
-    found.sort_by_key(|(_, best, ranks)| {
-        (Reverse(*best), 1_000 * ranks.iter().sum::<usize>() / ranks.len())
+    let ranked: Vec<_> = comparison.settings.iter().map(Setting::ranked).collect();
+    let leaders: Vec<_> = comparison.settings.iter().flat_map(Setting::leaders).collect();
+    let mut names = unique(ranked.iter().flatten().map(|other| other.name.as_str()));
+    names.sort_by_cached_key(|name| {
+        let ranks = ranked.iter().filter_map(|all| all.iter().position(|one| one.name == *name));
+        let best = leaders.iter().filter(|leader| leader.name == *name).count();
+        (Reverse(best), 1_000 * ranks.clone().sum::<usize>() / ranks.count())
     });
-    found.into_iter().map(|(name, ..)| name).collect()
+    names
 }
 
 /// Text as HTML shows it, also inside quotes.

@@ -50,8 +50,7 @@ fn row(setting: &Setting<'_>, unit: &str, names: &[(&str, String)]) -> String {
         let found = setting.alternatives.iter().find(|other| other.name == *name);
         let Some(found) = found else { return "<td></td>".to_owned() };
         // Without any response there is no latency.
-        let text = found.estimate.map_or("-".to_owned(), |mean| number::estimate(&mean, unit));
-        let text = escape(&text);
+        let text = escape(&number::if_known(found.estimate, unit));
         let (mean, half_width) = text.split_once(" ± ").unwrap_or((&text, ""));
         let class = if leaders.contains(name) { " class=\"good\"" } else { "" };
         let failed = 1.0 - found.point.mean(ANSWERED).unwrap_or(1.0);
@@ -73,9 +72,10 @@ fn row(setting: &Setting<'_>, unit: &str, names: &[(&str, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::report::results::{Results, example};
+    use sim_core::report::Results;
 
     use super::*;
+    use crate::comparison::tests::example;
     use crate::comparison::{POLICY, compare, judge};
 
     #[test]

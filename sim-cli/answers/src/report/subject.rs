@@ -1,6 +1,5 @@
 //! What the page is about.
 
-use bench_harness::folder::{points_csv, runs_csv};
 use sim_core::base::time::MILLISECOND;
 use sim_core::config::Scenario;
 use sim_core::report::{Metric, Point, Results, metric};
@@ -70,16 +69,5 @@ impl<'r> Subject<'r> {
     /// How long clients wait at most [ms].
     pub fn timeout_ms(&self) -> Option<f64> {
         Some(self.scenario()?.workload.attempts.deadline_ns()? as f64 / MILLISECOND as f64)
-    }
-
-    /// Name and content of the table that has all numbers: of a sweep its points, else the runs.
-    pub fn numbers(&self) -> (&'static str, String) {
-        let mut text = Vec::new();
-        let (name, written) = match self.scenario() {
-            None => ("points.csv", points_csv(self.results, &mut text)),
-            Some(_) => ("runs.csv", runs_csv(self.results, &mut text)),
-        };
-        written.expect("memory takes it");
-        (name, String::from_utf8(text).expect("texts and numbers"))
     }
 }

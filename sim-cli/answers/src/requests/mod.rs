@@ -38,8 +38,9 @@ pub fn refusal(status: u16, text: &str) -> Refusal {
     (status, json!({ "errors": [{ "text": text }] }))
 }
 
+/// What the page asks about a scenario.
 #[derive(Deserialize)]
-struct FilmRequest {
+struct Request {
     toml: String,
     #[serde(default)]
     edits: Vec<Edit>,
@@ -47,13 +48,6 @@ struct FilmRequest {
     sides: Vec<String>,
     /// The only run whose frames are asked for.
     run: Option<usize>,
-}
-
-#[derive(Deserialize)]
-struct DrillRequest {
-    toml: String,
-    #[serde(default)]
-    edits: Vec<Edit>,
     /// An accident; none: all of them.
     name: Option<String>,
 }
@@ -171,7 +165,7 @@ impl Opened {
     }
 
     fn film(&self, body: &[u8], executor: &Executor) -> Result<Answer<'_>, Refusal> {
-        let FilmRequest { toml, edits, sides, run } = parsed(body)?;
+        let Request { toml, edits, sides, run, .. } = parsed(body)?;
         let toml = self.edited(&toml, &edits)?;
         let wrong = |errors| faulty(&toml, errors);
         let scenario = self.compared(&toml, &sides).map_err(wrong)?;
@@ -199,7 +193,7 @@ impl Opened {
 
     /// How today's policy does in each accident, or with the `name` of one what its film needs.
     fn drilled(&self, body: &[u8], executor: &Executor) -> Result<Value, Refusal> {
-        let DrillRequest { toml, edits, name } = parsed(body)?;
+        let Request { toml, edits, name, .. } = parsed(body)?;
         let toml = self.edited(&toml, &edits)?;
         let wrong = |errors| faulty(&toml, errors);
         let read = |overrides: &Overrides| self.read(&toml, overrides);

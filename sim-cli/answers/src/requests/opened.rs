@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bench_harness::files::{self, Question, SCENARIOS, Sample};
+use bench_harness::files::{self, SCENARIOS};
 use bench_harness::film;
 use bench_harness::sweep::plan::{Checked, Plan};
 use lbsim_import::trace::Traces;
@@ -129,41 +129,25 @@ impl Opened {
 
 /// The samples by the question that they answer.
 pub fn samples() -> Vec<Value> {
-    let all: Vec<Sample> = files::samples(SCENARIOS).collect();
-    let of_question = |question: Question| {
-        let named = question.samples.into_iter();
-        let samples = named.filter_map(|name| all.iter().find(|sample| sample.name == name));
-        let sample = |sample: &Sample| {
-            json!({
-                "name": sample.name,
-                "about": files::about(sample.text),
-                "group": question.text,
-                "toml": sample.text,
-            })
-        };
-        samples.map(sample).collect::<Vec<_>>()
-    };
-    files::questions().into_iter().flat_map(of_question).collect()
+    let samples = files::questions().into_iter().flat_map(|(question, samples)| {
+        samples.into_iter().map(move |sample| {
+            let about = files::about(sample.text);
+            json!({ "name": sample.name, "about": about, "group": question, "toml": sample.text })
+        })
+    });
+    samples.collect()
 }
 
 /// The values of all keys `file` in a scenario. The page shows what is wrong with a text that is not TOML.
 fn named_files(toml: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    find_files(&toml.parse().unwrap_or_default(), &mut found);
-    found
+    files_in("", &toml.parse::<toml::Table>().unwrap_or_default().into())
 }
 
-fn find_files(value: &toml::Table, found: &mut Vec<String>) {
-    for (key, value) in value {
-        match value {
-            toml::Value::String(name) if key == "file" => found.push(name.clone()),
-            toml::Value::Table(table) => find_files(table, found),
-            toml::Value::Array(list) => {
-                list.iter()
-                    .filter_map(toml::Value::as_table)
-                    .for_each(|table| find_files(table, found));
-            }
-            _ => {}
-        }
+fn files_in(key: &str, value: &toml::Value) -> Vec<String> {
+    match value {
+        toml::Value::String(name) if key == "file" => vec![name.clone()],
+        toml::Value::Table(all) => all.iter().flat_map(|(key, one)| files_in(key, one)).collect(),
+        toml::Value::Array(all) => all.iter().flat_map(|one| files_in("", one)).collect(),
+        _ => Vec::new(),
     }
 }

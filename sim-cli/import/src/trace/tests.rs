@@ -5,7 +5,6 @@ use std::io::Write;
 use proptest::prelude::*;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{CsvColumns, TraceFormat};
-use sim_core::model::trace::FORMATS;
 
 use super::order::streamed;
 use super::*;
@@ -24,7 +23,7 @@ fn csv() -> TraceConfig {
         key: Some("user".into()),
         ..CsvColumns::default()
     };
-    TraceConfig { bad_lines_max: 1.0, ..TraceConfig::new("shop.csv", TraceFormat::Csv(columns)) }
+    TraceConfig { bad_lines_max: 1.0, ..trace_in("shop.csv", TraceFormat::Csv(columns)) }
 }
 
 struct Read {
@@ -117,7 +116,7 @@ fn late_lines_of_a_stream_are_reported() {
 
 #[test]
 fn a_trace_without_requests_is_an_error() {
-    for format in FORMATS {
+    for &format in TraceFormat::WORDS {
         let mut config = csv();
         if format != "csv" {
             config.format = TraceFormat::named(format).expect("a format");
@@ -178,7 +177,7 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
     assert!(single.error.expect("no length").contains("too short for a loop"));
     let calls = b"end_s,duration_s\n4.5,3\n3.5,1\n";
     let format = TraceFormat::named("access_log").expect("a format");
-    let sorted = TraceConfig { repeat: true, ..TraceConfig::new("t", format) };
+    let sorted = TraceConfig { repeat: true, ..trace_in("t", format) };
     assert_eq!(read(calls, &sorted, 4).times, [0, 1, 2, 3].map(|s| s * SECOND));
 }
 
@@ -237,7 +236,7 @@ proptest! {
         ], 0..12),
         compression in 0..3_usize,
         damage in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
-        format in 0..FORMATS.len(),
+        format in 0..TraceFormat::WORDS.len(),
         window in any::<bool>(),
         repeat in any::<bool>(),
     ) {
@@ -248,8 +247,8 @@ proptest! {
             bytes[index] = byte;
         }
         let mut config = csv();
-        if FORMATS[format] != "csv" {
-            config.format = TraceFormat::named(FORMATS[format]).expect("a format");
+        if TraceFormat::WORDS[format] != "csv" {
+            config.format = TraceFormat::named(TraceFormat::WORDS[format]).expect("a format");
         }
         config.window_ns = window.then_some((0, 5 * SECOND));
         config.repeat = repeat;
@@ -260,4 +259,8 @@ proptest! {
             prop_assert_eq!(skipped.lines, read.times.len() as u64 + skipped.left_out());
         }
     }
+}
+
+fn trace_in(file: &str, format: TraceFormat) -> TraceConfig {
+    TraceConfig { file: file.to_owned(), format, ..TraceConfig::default() }
 }

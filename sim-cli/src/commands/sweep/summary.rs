@@ -6,9 +6,9 @@ use std::path::Path;
 use bench_harness::json::point_json;
 use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
-use comfy_table::{CellAlignment, Table};
+use comfy_table::Table;
 use lbsim_answers::comparison::{METRIC, POLICY, compare, judge_of, key};
-use lbsim_answers::output::{metrics, number};
+use lbsim_answers::output::{metrics, number, table};
 use serde_json::{Map, Value, json};
 use sim_core::report::{Metric, Point, Results, metric};
 
@@ -110,21 +110,14 @@ fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
         plan.file.keys().any(|key| key.key == results.axes[*axis] && key.values.len() > 1)
     };
     let axes: Vec<usize> = (0..results.axes.len()).filter(varied).collect();
-    let mut table = Table::new();
-    table.load_style(comfy_table::presets::NOTHING);
+    let rows = results.points.iter().take(ROWS_MAX).map(|point| {
+        let row = axes.iter().map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
+        let figures = metrics.iter().map(|m| number::if_known(point.estimate(m.name), m.unit));
+        row.chain([point.policy.clone()]).chain(figures).chain([remark(point)])
+    });
+    let mut table = table(rows, axes.len() + 1..axes.len() + 1 + metrics.len());
     let header = axes.iter().map(|axis| results.axes[*axis].as_str()).chain([POLICY]);
     table.set_header(header.chain(metrics.iter().map(|metric| metric.name)).chain([""]));
-    for point in results.points.iter().take(ROWS_MAX) {
-        let row = axes.iter().map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
-        let figures = metrics.iter().map(|metric| {
-            let estimate = point.estimate(metric.name);
-            estimate.map_or_else(|| "-".to_owned(), |e| number::estimate(&e, metric.unit))
-        });
-        table.add_row(row.chain([point.policy.clone()]).chain(figures).chain([remark(point)]));
-    }
-    for column in table.column_iter_mut().skip(axes.len() + 1).take(metrics.len()) {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
     table
 }
 

@@ -32,16 +32,6 @@ pub enum HalfWidth {
 impl HalfWidth {
     pub const FORM: &str = "a share of the mean (\"5%\") or a number in the metric's unit (0.5)";
 
-    /// # Errors
-    /// The value is not above 0.
-    pub fn absolute(value: f64) -> Result<Self, String> {
-        if value.is_finite() && value > 0.0 {
-            Ok(Self::Absolute(value))
-        } else {
-            Err("must be above 0".to_owned())
-        }
-    }
-
     /// Parses `"5%"`, or a number in the metric's unit.
     ///
     /// # Errors
@@ -49,10 +39,12 @@ impl HalfWidth {
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let percentage = text.strip_suffix('%').map(str::trim_end);
-        let value = percentage.unwrap_or(text).parse();
-        let value = value.map_err(|_| format!("`{text}` is no number or percentage"))?;
-        let absolute = Self::absolute(value)?;
-        Ok(if percentage.is_some() { Self::Percent(value) } else { absolute })
+        let value = percentage.unwrap_or(text).parse::<f64>();
+        match value.map_err(|_| format!("`{text}` is no number or percentage"))? {
+            value if !value.is_finite() || value <= 0.0 => Err("must be above 0".to_owned()),
+            value if percentage.is_some() => Ok(Self::Percent(value)),
+            value => Ok(Self::Absolute(value)),
+        }
     }
 }
 

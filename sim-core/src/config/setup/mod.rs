@@ -109,8 +109,6 @@ pub struct GroupSetup {
     pub first: u32,
     pub count: u32,
     pub capacity: u32,
-    /// What load balancers take for the capacity as long as they have no report.
-    limit: u32,
     /// Most requests in service and waiting; `u32::MAX` is unbounded.
     pub room: u32,
     pub service: ServiceSampler,
@@ -118,15 +116,9 @@ pub struct GroupSetup {
     pub inverse_speed: f64,
     /// `None`: first in, first out at one speed.
     pub conduct: Option<Box<ConductSetup>>,
-    pub weight: f64,
 }
 
 impl GroupSetup {
-    fn memory_size(&self) -> u64 {
-        let memory = self.conduct.as_ref().and_then(|conduct| conduct.memory.as_ref());
-        memory.map_or(u64::MAX, |memory| memory.limits.size)
-    }
-
     fn prefill_ns(&self) -> Option<f64> {
         Some(self.conduct.as_ref()?.tokens?.prefill_ns)
     }
@@ -165,10 +157,7 @@ fn heartbeats_per_request(scenario: &Scenario) -> f64 {
     if !scenario.heartbeat.is_on {
         return 0.0;
     }
-    let receivers = match scenario.heartbeat.fanout {
-        Fanout::All => scenario.nodes.count,
-        Fanout::Random(nodes) | Fanout::Home(nodes) => nodes,
-    };
+    let receivers = scenario.heartbeat_receivers();
     let heartbeats = f64::from(scenario.configured_count()) * f64::from(receivers);
     heartbeats / seconds(scenario.heartbeat.interval_ns) / scenario.arrivals_per_s()
 }
@@ -213,12 +202,10 @@ impl Setup {
             first: ids.start,
             count: ids.end - ids.start,
             capacity: group.capacity,
-            limit: group.limit.unwrap_or(group.capacity),
             room: group.backlog.map_or(u32::MAX, |b| group.capacity.saturating_add(b)),
             service: group.service.sampler(),
             inverse_speed: 1.0 / group.speed,
             conduct: ConductSetup::new(group),
-            weight: group.weight,
         });
         let groups: Vec<_> = groups.collect();
         let window = scenario.window();
@@ -230,7 +217,8 @@ impl Setup {
         } else {
             Nanos::MAX / 2
         };
-        let by_server = || groups.iter().flat_map(|g| (0..g.count).map(move |_| g));
+        let by_server = || scenario.groups_by_id().flat_map(|(ids, group)| ids.map(move |_| group));
+        let memories = by_server().map(|group| group.conduct.memory.as_ref());
         let mut layout = stream(scenario.seed, replication, Purpose::Layout, 0);
         let plan = Plan::new(scenario, &ticks, replication, limit_ns);
         let zones = zones::zones(scenario, &plan.nodes);
@@ -241,10 +229,10 @@ impl Setup {
             configured: scenario.configured_count(),
             nodes: scenario.nodes.count,
             capacities: by_server().map(|group| group.capacity as u16).collect(),
-            limits: by_server().map(|group| group.limit as u16).collect(),
-            rooms: by_server().map(|group| group.room).collect(),
+            limits: by_server().map(|group| group.limit.unwrap_or(group.capacity) as u16).collect(),
+            rooms: groups.iter().flat_map(|group| (0..group.count).map(|_| group.room)).collect(),
             weights: by_server().map(|group| group.weight).collect(),
-            memories: by_server().map(GroupSetup::memory_size).collect(),
+            memories: memories.map(|memory| memory.map_or(u64::MAX, |own| own.size)).collect(),
             parts: scenario.workload.key_parts(),
             prefill_ns: groups.first().and_then(GroupSetup::prefill_ns).unwrap_or_default(),
             sets: zones::sets(scenario, zones.as_ref()),

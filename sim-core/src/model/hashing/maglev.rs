@@ -84,15 +84,8 @@ impl Spread for Maglev {
 }
 
 /// Whether a number is prime: by trial division, up to a square root of 65 536.
-pub const fn is_prime(number: u32) -> bool {
-    let mut divisor = 2;
-    while divisor * divisor <= number as u64 {
-        if (number as u64).is_multiple_of(divisor) {
-            return false;
-        }
-        divisor += 1;
-    }
-    number >= 2
+pub fn is_prime(number: u32) -> bool {
+    number >= 2 && (2..=number.isqrt()).all(|divisor| !number.is_multiple_of(divisor))
 }
 
 /// The smallest prime number from `number` on, if it fits.

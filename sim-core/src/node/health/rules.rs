@@ -26,8 +26,6 @@ use crate::policy::view::{self, View};
 
 /// Conclusions of the load balancer itself; ignored in a panic.
 const JUDGED: Reasons = Reasons::CHECKS_FAILED.with(Reasons::EJECTED);
-/// No health checks are sent.
-const UNASKED: Reasons = Reasons::UNKNOWN.with(Reasons::DRAINING).with(Reasons::GONE);
 
 #[derive(Component, Debug, Default)]
 pub struct HealthRules {
@@ -62,6 +60,7 @@ impl HealthRules {
         let ejections =
             health.outlier_ejection.as_ref().map(|e| Ejections::new(setup, e, stream()));
         let slow_start = health.discovery.slow_start.as_ref();
+        let connections = setup.workload.attempts.connections.as_ref();
         let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
         let judges = checks.is_some() || ejections.is_some();
         Self {
@@ -73,12 +72,7 @@ impl HealthRules {
             pacing: is_paced.then(|| Pacing::new(setup)),
             merging: health.discovery.merge_window_ns.map(Merging::new),
             subset: Subset::new(setup, node),
-            connections: setup
-                .workload
-                .attempts
-                .connections
-                .as_ref()
-                .map(|c| Connections::new(setup, c, node)),
+            connections: connections.map(|config| Connections::new(setup, config, node)),
             is_running: true,
             ..Self::default()
         }
@@ -113,7 +107,7 @@ impl HealthRules {
         let due = first(self.unsettled.then_some(quantum + 1))
             .min(first(self.track.look_due))
             .min(first(self.checks.as_ref().and_then(|checks| checks.next_due(quantum))))
-            .min(first(self.next_tombstone()))
+            .min(first(self.tombstones.first().map(|&(quantum, _)| quantum)))
             .min(first(self.ejections.as_ref().map(|ejections| ejections.due(setup))))
             .min(first(self.merging.as_ref().and_then(|merging| {
                 merging.due_ns.map(|due_ns| setup.ticks.quantum_from(due_ns))
@@ -238,7 +232,7 @@ impl HealthRules {
         let Some(checks) = &mut self.checks else { return };
         let is_out = |server| {
             let reasons = view.reasons(server);
-            let is_asked = self.is_running && !reasons.has(UNASKED);
+            let is_asked = self.is_running && !reasons.has(Reasons::UNUSABLE);
             is_asked.then(|| reasons.has(Reasons::CHECKS_FAILED))
         };
         let sent = checks.send_due(now.setup, now.quantum, is_out);
@@ -257,7 +251,9 @@ impl HealthRules {
         }
         let Some(checks) = &mut self.checks else { return };
         let change = checks.count(now.setup, now.quantum, ended, is_out);
-        let Some(is_out) = change.filter(|_| !before.reasons.has(UNASKED)) else { return };
+        let Some(is_out) = change.filter(|_| !before.reasons.has(Reasons::UNUSABLE)) else {
+            return;
+        };
         if let Some(ejections) = self.ejections.as_mut().filter(|own| own.end_by_checks())
             && !is_out
         {
@@ -312,10 +308,6 @@ impl HealthRules {
         }
     }
 
-    fn next_tombstone(&self) -> Option<u64> {
-        self.tombstones.first().map(|&(quantum, _)| quantum)
-    }
-
     /// Forgets servers that left long enough ago and have not come back.
     fn forget_gone(&mut self, now: &Now<'_>, view: &mut View) {
         let later = self.tombstones.split_off(&(now.quantum + 1, 0));
@@ -359,7 +351,7 @@ impl HealthRules {
             return;
         }
         let known = view.known();
-        let usable = known.saturating_sub(view.barred().count(JUDGED));
+        let usable = known.saturating_sub(view.count_barred(JUDGED));
         let panics = f64::from(usable) < self.panic_threshold * f64::from(known);
         if panics && !self.panics {
             self.track.detection.panics += 1;
@@ -414,8 +406,8 @@ impl HealthRules {
         }
         if let Some(inspector) = view.inspected() {
             let detection = &mut self.track.detection;
-            detection.quarantines += inspector.quarantines();
-            for (sum, count) in detection.flaws.iter_mut().zip(inspector.counts()) {
+            detection.quarantines += inspector.quarantines;
+            for (sum, count) in detection.flaws.iter_mut().zip(inspector.counts) {
                 *sum += count;
             }
         }

@@ -51,9 +51,6 @@ impl view::SlowStart for SlowStarts {
     fn weight_share(&self, server: ServerId, now_ns: Nanos) -> f64 {
         let Some(&since_ns) = self.since_ns.get(&server.0) else { return 1.0 };
         let passed_ns = now_ns.saturating_sub(since_ns);
-        if passed_ns >= self.config.window_ns {
-            return 1.0;
-        }
-        self.config.share(passed_ns)
+        if passed_ns < self.config.window_ns { self.config.share(passed_ns) } else { 1.0 }
     }
 }

@@ -22,8 +22,6 @@ use crate::policy::view::barred::{BARRED, Reasons};
 use crate::policy::view::news::Heard;
 use crate::policy::view::{Freshness, View};
 
-const PLANNED: Reasons = Reasons::UNKNOWN.with(Reasons::DRAINING).with(Reasons::GONE);
-
 #[derive(Clone, Debug, Default)]
 pub struct DetectionTracker {
     /// By server, changes that are not yet detected: whether it came up, and when [quanta].
@@ -68,7 +66,8 @@ impl Now<'_> {
     /// Whether a server is marked as failed by silence or health checks.
     fn is_failed(&self, known: &Heard) -> bool {
         let is_silent = self.silent_ns(known.stamp) < self.ns();
-        !known.reasons.has(PLANNED) && (is_silent || known.reasons.has(Reasons::CHECKS_FAILED))
+        !known.reasons.has(Reasons::UNUSABLE)
+            && (is_silent || known.reasons.has(Reasons::CHECKS_FAILED))
     }
 
     pub fn oldest_live(&self) -> u32 {
@@ -117,7 +116,9 @@ impl DetectionTracker {
     /// Notes since when a healthy server has been silent, if it is.
     fn note_silence(&mut self, now: &Now<'_>, known: &Heard) {
         let silent_ns = now.silent_ns(known.stamp);
-        if silent_ns < now.ns() && !known.reasons.has(PLANNED.with(Reasons::CHECKS_FAILED)) {
+        if silent_ns < now.ns()
+            && !known.reasons.has(Reasons::UNUSABLE.with(Reasons::CHECKS_FAILED))
+        {
             self.mistaken.entry(known.server.0).or_insert(silent_ns);
         }
     }
@@ -148,7 +149,7 @@ impl DetectionTracker {
                 self.end_false(now.ns(), server);
             }
             let undetected = self.pending.remove(&server.0);
-            if known.reasons.has(PLANNED) || now.truth.is_leaving(server) {
+            if known.reasons.has(Reasons::UNUSABLE) || now.truth.is_leaving(server) {
                 continue;
             }
             if up && undetected.is_some_and(|(up, _)| !up) {

@@ -277,7 +277,7 @@ impl Membership {
             return;
         }
         self.next_join = u64::MAX;
-        for seed in turn.rules.seeds.clone() {
+        for seed in turn.rules.config.seeds.clone() {
             if seed != self.me && self.others.is_empty() {
                 self.next_join = turn.quantum + turn.rules.probe_interval;
                 self.send(seed, Kind::Join, turn);
@@ -308,7 +308,11 @@ impl Membership {
         let is_unknown = |&seed: &u32| {
             seed != self.me && self.state_of(seed).is_none() && !self.others.is_empty()
         };
-        self.gone.iter().copied().filter(is_dead).chain(rules.seeds.clone().filter(is_unknown))
+        self.gone
+            .iter()
+            .copied()
+            .filter(is_dead)
+            .chain(rules.config.seeds.clone().filter(is_unknown))
     }
 
     /// A message carries the whole list, or as many claims as fit.
@@ -333,7 +337,7 @@ impl Membership {
     }
 
     fn worsen(&mut self, by: u32, rules: &Rules) {
-        if rules.lifeguard {
+        if rules.config.lifeguard {
             self.health = (self.health + by).min(HEALTH_MAX);
         }
     }

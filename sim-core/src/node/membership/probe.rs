@@ -78,7 +78,7 @@ impl Membership {
     pub(super) fn probe(&mut self, turn: &mut Turn<'_>) {
         let Turn { rules, quantum, .. } = *turn;
         while let Some(relay) = self.prober.take_relay(|relay| relay.ends <= quantum) {
-            if rules.lifeguard {
+            if rules.config.lifeguard {
                 self.send(relay.asker, Kind::Nack { sequence: relay.asker_sequence }, turn);
             }
         }
@@ -108,7 +108,7 @@ impl Membership {
         if self.others.is_empty() {
             return None;
         }
-        if turn.rules.probe_order == ProbeOrder::Random {
+        if turn.rules.config.probe_order == ProbeOrder::Random {
             return pick(&self.others, turn.stream);
         }
         // The rest of this round may hold only members that are gone. The next round holds all live ones.

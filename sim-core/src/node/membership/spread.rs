@@ -31,9 +31,6 @@ impl Spread {
 
     /// Appends the next `most` claims to `out`; drops those sent `limit` times.
     pub fn take(&mut self, most: usize, limit: u32, out: &mut Vec<Claim>) {
-        if self.pending.is_empty() || most == 0 {
-            return;
-        }
         self.pending.sort_by_key(|pending| (pending.sent, Reverse(pending.number)));
         for pending in self.pending.iter_mut().take(most) {
             out.push(pending.claim);

@@ -10,7 +10,7 @@ use crate::config::MembershipConfig;
 
 /// Quanta of 10 ms: a probe interval of one second is 100 of them.
 fn rules(nodes: u32, lifeguard: bool) -> Rules {
-    let config = MembershipConfig { lifeguard, ..MembershipConfig::lan(nodes) };
+    let config = MembershipConfig { lifeguard, ..MembershipConfig::default().among(nodes) };
     Rules::new(&config, &Ticks::new(10 * MILLISECOND, 10 * MILLISECOND))
 }
 

@@ -79,26 +79,10 @@ pub(super) struct Bar {
 
 #[derive(Clone, Debug, Default)]
 pub struct Barred {
-    table: BTreeMap<u32, Bar>,
-    unknown: u32,
+    pub(super) table: BTreeMap<u32, Bar>,
+    pub(super) unknown: u32,
     /// Reasons without effect at present.
-    waived: Reasons,
-}
-
-impl Barred {
-    pub(super) fn new(unknown: u32) -> Self {
-        Self { unknown, ..Self::default() }
-    }
-
-    /// Some reasons are without effect at present.
-    pub const fn has_waived(&self) -> bool {
-        !self.waived.is_empty()
-    }
-
-    /// Number of servers with one of these reasons, without the unknown ones.
-    pub fn count(&self, reasons: Reasons) -> u32 {
-        self.table.values().filter(|bar| bar.reasons.has(reasons)).count() as u32
-    }
+    pub(super) waived: Reasons,
 }
 
 impl View {
@@ -131,11 +115,17 @@ impl View {
     /// Number of known servers that nothing speaks against but perhaps silence. O(barred servers).
     pub fn healthy(&self) -> u32 {
         let lasting = Reasons(u8::MAX).without(Reasons::TRIED);
-        self.known().saturating_sub(self.barred.count(lasting))
+        self.known().saturating_sub(self.count_barred(lasting))
     }
 
-    pub const fn barred(&self) -> &Barred {
-        &self.barred
+    /// Some reasons are without effect at present.
+    pub const fn has_waived(&self) -> bool {
+        !self.barred.waived.is_empty()
+    }
+
+    /// Number of servers with one of these reasons, without the unknown ones.
+    pub fn count_barred(&self, reasons: Reasons) -> u32 {
+        self.barred.table.values().filter(|bar| bar.reasons.has(reasons)).count() as u32
     }
 
     /// Adds reasons not to use a server.

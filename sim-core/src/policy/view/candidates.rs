@@ -110,7 +110,7 @@ impl<'a> Candidates<'a> {
     }
 
     pub const fn is_empty(&self) -> bool {
-        self.view.states.is_empty()
+        self.len() == 0
     }
 
     pub const fn at_ns(&self) -> Nanos {
@@ -176,7 +176,7 @@ impl<'a> Candidates<'a> {
 
     /// Too few servers are healthy, and all are used.
     pub fn panics(&self) -> bool {
-        self.view.barred().has_waived()
+        self.view.has_waived()
     }
 
     /// Below its capacity, as far as the load balancer knows.

@@ -19,8 +19,7 @@
 use super::ServerState;
 use crate::base::rng::mix;
 use crate::base::time::{Nanos, SECOND};
-use crate::document::kinds::{above, count};
-use crate::document::settings::settings;
+use crate::document::prelude::*;
 use crate::messages::Report;
 use crate::policy::fleet::Fleet;
 
@@ -64,8 +63,10 @@ pub struct Inspector {
     config: TrustConfig,
     fleet: Fleet,
     servers: Vec<Record>,
-    counts: [u64; FLAWS],
-    quarantines: u64,
+    /// Number of flawed heartbeats, by [`Flaw`].
+    pub counts: [u64; FLAWS],
+    /// How often a server was put into quarantine.
+    pub quarantines: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -87,16 +88,6 @@ impl Inspector {
     pub fn new(fleet: &Fleet, config: TrustConfig) -> Self {
         let servers = vec![Record::default(); fleet.servers as usize];
         Self { config, fleet: fleet.clone(), servers, counts: [0; FLAWS], quarantines: 0 }
-    }
-
-    /// Number of flawed heartbeats, by [`Flaw`].
-    pub const fn counts(&self) -> &[u64; FLAWS] {
-        &self.counts
-    }
-
-    /// How often a server was put into quarantine.
-    pub const fn quarantines(&self) -> u64 {
-        self.quarantines
     }
 
     /// The latency to use, after a heartbeat sent in the quantum `now`, for a server in quarantine.

@@ -130,7 +130,7 @@ impl View {
     pub fn new(fleet: &Fleet, own_sends: bool) -> Self {
         let mut view = Self::empty(fleet, own_sends);
         let known = if fleet.knows_configured { fleet.configured } else { 0 };
-        view.barred = Barred::new(fleet.servers - known);
+        view.barred.unknown -= known;
         for (server, &capacity) in (0..known).map(ServerId).zip(&*fleet.limits) {
             let sent_quantum = KNOWN_AT_START;
             view.states[server] = ServerState { sent_quantum, capacity, ..ServerState::default() };
@@ -143,7 +143,7 @@ impl View {
         Self {
             states: ByServer::new(&fleet.places, fleet.servers, ServerState::default()),
             versions: ByServer::new(&fleet.places, fleet.servers, 0),
-            barred: Barred::new(fleet.servers),
+            barred: Barred { unknown: fleet.servers, ..Barred::default() },
             news: News::new(fleet),
             pool: None,
             pool_changes: 0,

@@ -10,9 +10,7 @@
 
 use std::sync::Arc;
 
-use crate::document::checker::Checker;
-use crate::document::kinds::{ByName, Within, above, at_least, count};
-use crate::document::settings::settings;
+use crate::document::prelude::*;
 
 /// Names of zones with a weight each.
 pub type ZoneWeights = Vec<(String, f64)>;

@@ -94,7 +94,7 @@ fn metrics_of_members_are_known_only_with_membership() {
     check(|_, _| {}, &unknown);
 
     let members = |scenario: &mut Scenario, result: &mut RunResult| {
-        scenario.membership = Some(MembershipConfig::lan(2));
+        scenario.membership = Some(MembershipConfig::default().among(2));
         result.nodes[1].members =
             MemberCounts { messages: 36, bytes: 2400, false_suspicions: 3, false_deaths: 1 };
         result.membership.first_suspicion_ns = vec![SECOND, 2 * SECOND];

@@ -6,7 +6,6 @@ use crate::model::result::RunResult;
 
 #[derive(Clone, Debug, Default)]
 pub struct ZoneFigures {
-    pub name: String,
     /// Of its servers.
     pub utilisation: Option<f64>,
     /// Of the requests that entered there.
@@ -28,7 +27,6 @@ pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneFigures> {
         let latency_sum_ns = nodes().map(|(node, _)| node.latency_sum_ns).sum();
         let requests: u64 = nodes().map(|(node, _)| node.measured.with_latency()).sum();
         ZoneFigures {
-            name: name.to_owned(),
             utilisation: ratio(busy_ns, slot_ns),
             latency_ms_mean: mean_ms(latency_sum_ns, requests),
         }
