@@ -219,13 +219,8 @@ impl Plan {
     /// Of a checked scenario, whose run ends at `limit_ns`.
     pub fn new(scenario: &Scenario, ticks: &Ticks, replication: u32, limit_ns: Nanos) -> Self {
         let (mut servers, mut reports, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut links, mut partitions) = (Vec::new(), Vec::new());
-        let mut goodbyes = Vec::new();
-        // What is on its way then still finds the server, if the grace is long enough.
-        let mut say_goodbye = |hit: &[Range<u32>], at_ns: Nanos, end_ns: Nanos| {
-            let told_ns = end_ns.saturating_sub(scenario.arrived_after_ns() as Nanos).max(at_ns);
-            goodbyes.extend(hit.iter().cloned().flatten().map(|server| (server, told_ns)));
-        };
+        let mut plan = Self::default();
+
         for (number, fault) in all_faults(scenario, replication).iter().enumerate() {
             let hit = fault.hit(scenario, number);
             let end_ns = fault.for_ns.map(|for_ns| fault.at_ns.saturating_add(for_ns));
@@ -273,7 +268,7 @@ impl Plan {
                 }
                 FaultKind::Remove { grace_ns, .. } => {
                     let stop = Stop::new(scenario, &hit, fault.at_ns, *grace_ns);
-                    say_goodbye(&hit, fault.at_ns, stop.ends_ns);
+                    plan.say_goodbye(scenario, &hit, fault.at_ns, stop.ends_ns);
                     stop.put(&mut servers, &span, Change::Leave);
                 }
                 FaultKind::Restart { every_ns, grace_ns, down_ns, .. } => {
@@ -282,7 +277,7 @@ impl Plan {
                         let range = server..server + 1;
                         let one = std::slice::from_ref(&range);
                         let stop = Stop::new(scenario, one, at_ns, *grace_ns);
-                        say_goodbye(one, at_ns, stop.ends_ns);
+                        plan.say_goodbye(scenario, one, at_ns, stop.ends_ns);
                         let span = Span { hit: one, at_ns, ..span };
                         stop.put(&mut servers, &span, Change::Drain);
                         let back_ns = stop.ends_ns.saturating_add(*down_ns);
@@ -301,29 +296,36 @@ impl Plan {
                     span.at(&mut nodes, fault.at_ns, false, NodeChange::Join);
                 }
                 FaultKind::Partition { a, b, one_way } => {
-                    let partition = partitions.len() as u32;
-                    partitions.push(Partition {
-                        a: Members::new(a, scenario, number),
-                        b: Members::new(b, scenario, number + OTHER_SIDE),
-                        one_way: *one_way,
-                    });
-                    let moments = [(Some(fault.at_ns), true), (end_ns, false)];
-                    links.extend(moments.into_iter().filter_map(|(at_ns, begins)| {
-                        let quantum = ticks.quantum_from(at_ns?);
-                        Some(PlannedCut { quantum, partition, begins })
-                    }));
+                    let (a, b) = (
+                        Members::new(a, scenario, number),
+                        Members::new(b, scenario, number + OTHER_SIDE),
+                    );
+                    plan.cut(Partition { a, b, one_way: *one_way }, &span);
                 }
             }
         }
-        links.sort_by_key(|cut| (cut.quantum, cut.begins));
-        goodbyes.sort_unstable();
+        plan.links.sort_by_key(|cut| (cut.quantum, cut.begins));
+        plan.goodbyes.sort_unstable();
         Self {
             servers: in_order(servers),
-            goodbyes,
             reports: in_order(reports),
             nodes: in_order(nodes),
-            links,
-            partitions,
+            ..plan
+        }
+    }
+
+    /// What is on its way then still finds the server, if the grace is long enough.
+    fn say_goodbye(&mut self, scenario: &Scenario, hit: &[Range<u32>], at_ns: Nanos, end: Nanos) {
+        let told_ns = end.saturating_sub(scenario.arrived_after_ns() as Nanos).max(at_ns);
+        self.goodbyes.extend(hit.iter().cloned().flatten().map(|server| (server, told_ns)));
+    }
+
+    fn cut(&mut self, sides: Partition, span: &Span<'_>) {
+        let partition = self.partitions.len() as u32;
+        self.partitions.push(sides);
+        for (at_ns, begins) in [(Some(span.at_ns), true), (span.end_ns, false)] {
+            let quantum = at_ns.map(|at_ns| span.ticks.quantum_from(at_ns));
+            self.links.extend(quantum.map(|quantum| PlannedCut { quantum, partition, begins }));
         }
     }
 
