@@ -47,15 +47,22 @@ fn main() -> ExitCode {
     }
     let all = steps();
     let mut steps: Vec<&Step> = Vec::new();
-    for name in &arguments {
+    // Before one of its steps, a group only says where that is.
+    let is_place = |name: &String| {
+        all.iter().any(|own| {
+            own.group == name && arguments.iter().any(|other| other == own.name && other != name)
+        })
+    };
+    for name in arguments.iter().filter(|name| !is_place(name)) {
         let known = steps.len();
         steps.extend(all.iter().filter(|step| [step.group, step.name].contains(&name.as_str())));
         if steps.len() == known {
             steps.clear();
+            break;
         }
     }
     if steps.is_empty() {
-        eprintln!("usage: cargo xtask GROUP | STEP... | notebook DIR\n");
+        eprintln!("usage: cargo xtask GROUP | [GROUP] STEP... | notebook DIR\n");
         for group in all.chunk_by(|one, next| one.group == next.group) {
             let names: Vec<&str> = group.iter().map(|step| step.name).collect();
             eprintln!("{}: {}", group[0].group, names.join(", "));

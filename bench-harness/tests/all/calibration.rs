@@ -3,7 +3,7 @@
 //! The quick test takes the cells of `quick` in `cells.toml`, which a wrong rule changed most: HAProxy's order of servers with
 //! weights (6 % of the mean), its uneven ring (5 %), its attempts on a dead server under `leastconn` (40 %), Envoy's deadlines
 //! with slow starts (10 %), and when it looks for outliers; beside them its retries, its panic and other failures. `cargo xtask
-//! campaign` takes all.
+//! campaign` takes all. With `cargo xtask calibrate haproxy`, the installed program takes the place of lbsim.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -14,8 +14,10 @@ use sim_core::config::{Scenario, TokenCounts};
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::model::key_parts::{BLOCK, RecordedPrompt};
-use sim_core::model::result::{Outcome, RunResult};
+use sim_core::model::result::Outcome;
 use sim_core::report::columns::metric;
+
+use crate::real::{self, REAL};
 
 /// Those of the real runs of each cell.
 const SEEDS: [u32; 4] = [1, 2, 3, 4];
@@ -34,7 +36,7 @@ static CELLS: LazyLock<toml::Table> = LazyLock::new(|| {
     include_str!("../../data/calibration/cells.toml").parse().expect("cells.toml is TOML")
 });
 
-/// Python's `random.Random(seed)`, from which `measure.py` draws: the Mersenne Twister MT19937.
+/// Python's `random.Random(seed)`, from which the recorded runs drew: the Mersenne Twister MT19937.
 struct Schedule {
     state: [u32; 624],
     next: usize,
@@ -85,6 +87,10 @@ impl Schedule {
 
     fn exponential(&mut self, mean: f64) -> f64 {
         -libm::log(1.0 - self.random()) * mean
+    }
+
+    fn all(mut self) -> Vec<TraceRecord> {
+        std::iter::from_fn(|| self.next().expect("no error")).collect()
     }
 
     fn below(&mut self, count: u32) -> u64 {
@@ -191,50 +197,65 @@ fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Scenario {
     Scenario::parse(text, &settings, &|_| Err(String::new())).expect("a scenario")
 }
 
-/// Means of metrics over the runs of a cell in lbsim.
-fn simulated(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
+/// Means of metrics over the runs of a cell.
+fn found(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
     let scenario = scenario(&CELLS, &[&CELLS["cells"][cell]["lbsim"]]);
     let slots = scenario.servers.iter().map(|of| f64::from(of.count * of.capacity) * of.speed);
     let rate_per_s = load * slots.sum::<f64>() / 0.04;
     let run = |seed: u32| {
         let scenario = Scenario { seed: seed.into(), ..scenario.clone() };
         let schedule = Schedule::new(seed, rate_per_s, 40.0, scenario.duration_ns);
+        if REAL.is_some() {
+            let (own, label) = ((&*CELLS, &CELLS["cells"][cell]), format!("{cell},{load},{seed}"));
+            return real::measure(own, &scenario, &schedule.all(), (&label, metrics));
+        }
         let trace: Option<Box<dyn TraceSource>> = Some(Box::new(schedule));
         let options = Options { trace, ..Options::default() };
         let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
         let value = |name: &&str| (metric(name).expect(name).get)(&scenario, &result);
         metrics.iter().map(|name| value(name).unwrap_or(0.0)).collect::<Vec<f64>>()
     };
-    let runs: Vec<Vec<f64>> = SEEDS.into_par_iter().map(run).collect();
-    let mean = |i: usize| runs.iter().map(|run| run[i]).sum::<f64>() / runs.len() as f64;
-    (0..metrics.len()).map(mean).collect()
+    mean(SEEDS.into_par_iter().map(run).collect())
 }
 
-/// The recorded runs by cell and load: those of the quick test, or all.
-fn recorded(text: &str) -> BTreeMap<(String, String), Vec<Row>> {
+fn mean(runs: Vec<Vec<f64>>) -> Vec<f64> {
+    let mean = |i: usize| runs.iter().map(|run| run[i]).sum::<f64>() / runs.len() as f64;
+    (0..runs[0].len()).map(mean).collect()
+}
+
+/// The recorded runs of each cell and load, those of the quick test or all, with what is found now.
+fn recorded(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>)> {
     let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
     let quick = CELLS["quick"].as_array().expect("a list");
     let mut cells = BTreeMap::<_, Vec<Row>>::new();
     for row in csv::Reader::from_reader(text.as_bytes()).deserialize() {
         let row: Row = row.expect("a row");
         let cell = (row["cell"].clone(), row["load"].clone());
-        if is_campaign || quick.contains(&format!("{} {}", cell.0, cell.1).into()) {
+        let name = format!("{} {}", cell.0, cell.1);
+        let is_meant = match *REAL {
+            Some(_) => real::is_meant(&name, &CELLS["cells"][&cell.0]),
+            None => is_campaign || quick.contains(&name.into()),
+        };
+        if is_meant {
             cells.entry(cell).or_default().push(row);
         }
     }
-    cells
+    let with = |((cell, load), rows): ((String, String), _)| {
+        (format!("{cell} at {load}"), rows, found(&cell, load.parse().expect("a load"), metrics))
+    };
+    cells.into_par_iter().map(with).collect()
 }
 
 #[test]
 fn latencies_are_those_of_real_proxies() {
     let mut wrong = Vec::new();
-    for ((cell, load), rows) in recorded(include_str!("../../data/calibration/steady.csv")) {
-        let found = simulated(&cell, load.parse().expect("a load"), &LATENCIES.map(|of| of.0));
+    let text = include_str!("../../data/calibration/steady.csv");
+    for (cell, rows, found) in recorded(text, &LATENCIES.map(|of| of.0)) {
         let number = |name: &str| rows[0][name].parse::<f64>().expect(name);
         for ((name, times), found) in LATENCIES.into_iter().zip(found) {
             let real = number(name);
             if (found / real - 1.0).abs() * 100.0 > number("tolerance_percent") * times {
-                wrong.push(format!("{cell} at {load}: {name} is {found:.2}, really {real}"));
+                wrong.push(format!("{cell}: {name} is {found:.2}, really {real}"));
             }
         }
     }
@@ -255,14 +276,16 @@ fn failures_are_those_of_real_proxies() {
         "latency_ms_mean",
     ];
     let mut wrong = Vec::new();
-    for ((cell, load), rows) in recorded(include_str!("../../data/calibration/failures.csv")) {
-        let found = simulated(&cell, load.parse().expect("a load"), &metrics);
+    for (cell, rows, found) in
+        recorded(include_str!("../../data/calibration/failures.csv"), &metrics)
+    {
         let found = metrics.into_iter().zip(found);
-        for (name, found) in found.filter(|(name, _)| rows[0][*name] != "?") {
+        for (name, found) in found.filter(|(name, found)| rows[0][*name] != "?" && !found.is_nan())
+        {
             let real = rows.iter().map(|row| row[name].parse().unwrap_or(0.0));
             let (low, high) = (real.clone().fold(f64::MAX, f64::min), real.fold(0.0, f64::max));
             if !(low * 0.99 - 1.0..=high * 1.01 + 1.0).contains(&found) {
-                wrong.push(format!("{cell} at {load}: {name} is {found}, really {low} to {high}"));
+                wrong.push(format!("{cell}: {name} is {found}, really {low} to {high}"));
             }
         }
     }
@@ -276,20 +299,32 @@ fn accidents_are_those_of_real_proxies() {
         include_str!("../../data/calibration/accidents.toml").parse().expect("TOML");
     let rows = include_str!("../../data/calibration/accidents.csv").as_bytes();
     let rows = csv::Reader::from_reader(rows).into_deserialize().map(|row| row.expect("a row"));
-    let mut rows: Vec<(String, String, f64, String)> = rows.collect();
-    rows.retain(|row| row.3.is_empty());
-    let wrong = rows.par_iter().filter_map(|(cell, accident, real, _)| {
+    let mut rows: Vec<(String, String, f64, String, String)> = rows.collect();
+    rows.retain(|(cell, accident, _, otherwise, _)| {
+        let name = format!("{cell} {accident}");
+        otherwise.is_empty() && (REAL.is_none() || real::is_meant(&name, &file["cells"][cell]))
+    });
+    let wrong = rows.par_iter().filter_map(|(cell, accident, real, ..)| {
         let settings = [&file["accidents"][accident], &file["cells"][cell]["lbsim"]];
         let scenario = scenario(&file, &settings);
-        let failed_percent = [2, 3].map(|seed: u32| {
+        let failed_percent = [2, 3].into_par_iter().map(|seed: u32| {
             let scenario = Scenario { seed: seed.into(), ..scenario.clone() };
             let schedule = Schedule::new(1, 240.0, 200.0, scenario.duration_ns);
+            if REAL.is_some() {
+                let (own, label) = ((&file, &file["cells"][cell]), format!("{cell},{accident}"));
+                return real::measure(
+                    own,
+                    &scenario,
+                    &schedule.all(),
+                    (&label, &["failed_percent"]),
+                )[0];
+            }
             let options = Options { trace: Some(Box::new(schedule)), ..Options::default() };
             let result =
                 simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
             100.0 * result.measured.failed_share()
         });
-        let found = f64::midpoint(failed_percent[0], failed_percent[1]);
+        let found = failed_percent.sum::<f64>() / 2.0;
         let is_right = (found - real).abs() <= 0.3 + 0.15 * real;
         (!is_right).then(|| format!("{cell}, {accident}: {found:.2} % fail, really {real} %"))
     });
@@ -297,11 +332,10 @@ fn accidents_are_those_of_real_proxies() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// As `schedule(0.5, 10 * [1], 1)` of `data/calibration/measure.py` returns them.
+/// Those of ten servers at load 0.5, with seed 1.
 #[test]
 fn requests_are_those_of_the_real_runs() {
-    let mut schedule = Schedule::new(1, 250.0, 40.0, 30 * SECOND);
-    let requests = std::iter::from_fn(|| schedule.next().expect("no error"));
+    let requests = Schedule::new(1, 250.0, 40.0, 30 * SECOND).all().into_iter();
     let requests =
         requests.map(|of| (of.at_ns / MICROSECOND, of.service_ns.map(|ns| ns / MICROSECOND)));
     let requests: Vec<_> = requests.collect();
@@ -315,20 +349,28 @@ fn requests_are_those_of_the_real_runs() {
 fn chains_are_those_of_real_proxies() {
     let file: toml::Table =
         include_str!("../../data/calibration/chains.toml").parse().expect("TOML");
-    let mut wrong = Vec::new();
-    for (name, cell) in file["cells"].as_table().expect("cells") {
+    let metrics = ["failed_percent", "requests"];
+    let mut cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
+    cells.retain(|(name, cell)| REAL.is_none() || real::is_meant(name, cell));
+    let means = cells.par_iter().map(|(name, cell)| {
         let scenario = scenario(&file, &[&cell["lbsim"]]);
-        let runs: Vec<_> = (0..10_u32)
-            .into_par_iter()
-            .map(|run| simulate(&scenario, 0, run, Options::default(), &|_| {}).expect("no trace"))
-            .collect();
-        let sum = |count: &dyn Fn(&RunResult) -> u64| runs.iter().map(count).sum::<u64>() as f64;
-        let arrived = sum(&|run| run.measured.arrived);
-        let failed = 100.0 * (1.0 - sum(&|run| run.measured.of(Outcome::Ok)) / arrived);
-        let requests = sum(&|run| run.behind[0].picks) / arrived;
-        for (metric, found, slack) in
-            [("failed_percent", failed, 0.16), ("requests", requests, 0.02)]
-        {
+        let run = |run: u32| {
+            if REAL.is_some() {
+                let scenario = Scenario { seed: run.into(), ..scenario.clone() };
+                return real::measure((&file, cell), &scenario, &[], (name, &metrics));
+            }
+            let run = simulate(&scenario, 0, run, Options::default(), &|_| {}).expect("no trace");
+            let [ok, picks] = [run.measured.of(Outcome::Ok), run.behind[0].picks]
+                .map(|count| count as f64 / run.measured.arrived as f64);
+            vec![100.0 * (1.0 - ok), picks]
+        };
+        mean((0..if REAL.is_some() { 4 } else { 10 }).into_par_iter().map(run).collect())
+    });
+    // Four real runs vary more than ten simulated ones.
+    let slacks = if REAL.is_some() { [0.32, 0.05] } else { [0.16, 0.02] };
+    let mut wrong = Vec::new();
+    for ((name, cell), found) in cells.iter().zip(means.collect::<Vec<_>>()) {
+        for ((metric, found), slack) in metrics.into_iter().zip(found).zip(slacks) {
             let bound = |end: usize| {
                 let bound = &cell[metric][end];
                 bound.as_float().or(bound.as_integer().map(|whole| whole as f64)).expect("a number")

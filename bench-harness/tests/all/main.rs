@@ -2,5 +2,6 @@
 
 mod calibration;
 mod instructions;
+mod real;
 mod validation;
 mod warmup;

@@ -1,18 +1,19 @@
 //! Emulated servers and clients around a real load balancer, in one thread: all times are of one clock.
 
+#![expect(clippy::disallowed_types, reason = "real programs live in real time")]
+
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-#[expect(clippy::disallowed_types, reason = "real programs live in real time")]
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::fd::OwnedFd;
 use rustix::net::getsockname;
-use sim_core::base::ids::ServerId;
-use sim_core::base::time::{MILLISECOND, Nanos};
+use sim_core::base::ids::{NodeId, ServerId};
+use sim_core::base::rng::{Purpose, RngExt};
+use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::fault_schedule::{Change, End};
 use sim_core::config::setup::Setup;
 use sim_core::model::result::Outcome;
@@ -27,6 +28,8 @@ const NET: [u8; 2] = [127, 77];
 const PART: usize = 250;
 /// After this time it looks whether it is to begin or to stop [ns].
 const LOOKS_NS: Nanos = 50 * MILLISECOND;
+/// For a timer with a longer interval nobody waits [ns].
+const WAITS_NS: Nanos = 60 * SECOND;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Role {
@@ -61,6 +64,8 @@ pub struct Bench<'a> {
     idle: Vec<Vec<Token>>,
     /// Where each request is under way.
     under_way: Vec<Option<Token>>,
+    /// When the first server was last checked, or else the load balancer first passed a request on.
+    checked: Option<Instant>,
     run: Run,
 }
 
@@ -69,6 +74,18 @@ pub fn free(number: usize) -> io::Result<SocketAddrV4> {
     let [a, b] = NET;
     let address = Ipv4Addr::new(a, b, 255, number as u8 + 1);
     port(&listening(SocketAddrV4::new(address, 0))?).map(|port| SocketAddrV4::new(address, port))
+}
+
+/// Of the first load balancer in the simulation: the time between its health checks, or else between its looks at outliers, and
+/// when the first one comes [ns].
+pub fn timer(setup: &Setup) -> (Nanos, Nanos) {
+    let checks = setup.health.health_checks.map(|own| (own.interval_ns, Purpose::HealthChecks));
+    let looks = setup.health.outlier_ejection.map(|own| (own.interval_ns, Purpose::Ejection));
+    let own = checks.or(looks).filter(|(interval_ns, _)| *interval_ns <= WAITS_NS);
+    own.map_or((1, 0), |(interval_ns, purpose)| {
+        let phase = setup.node_stream(purpose, NodeId(0)).random::<f64>();
+        (interval_ns, (phase * interval_ns as f64) as Nanos)
+    })
 }
 
 fn port(listener: &OwnedFd) -> io::Result<u16> {
@@ -99,6 +116,7 @@ impl<'a> Bench<'a> {
             gone: Vec::new(),
             due: BinaryHeap::new(),
             under_way: vec![None; requests.len()],
+            checked: None,
             run: Run::default(),
         };
         let mut port = 0;
@@ -113,48 +131,68 @@ impl<'a> Bench<'a> {
         Ok(bench)
     }
 
-    /// Serves until all requests have ended that count. They come from the moment on that `begin` gets.
-    #[expect(clippy::disallowed_types, reason = "real programs live in real time")]
-    pub fn run(mut self, begin: &OnceLock<Instant>, stop: &AtomicBool) -> io::Result<Run> {
+    /// Answers health checks until the load balancers are `ready`, and then until their timers stand as at the start of the
+    /// simulation: how much an accident costs depends on when the next check comes.
+    fn wait(&mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<Instant> {
+        let mut begin = None;
+        while !stop.load(Relaxed) {
+            let now = Instant::now();
+            if begin.is_none() && ready.load(Relaxed) {
+                let (interval_ns, first_ns) = timer(self.setup);
+                let since_ns = self.checked.map_or(0, |at| (now - at).as_nanos() as Nanos);
+                begin = Some(
+                    now + Duration::from_nanos(interval_ns - (since_ns + first_ns) % interval_ns),
+                );
+            }
+            let left_ns = begin.map_or(LOOKS_NS, |begin| (begin - now).as_nanos() as Nanos);
+            if left_ns == 0 {
+                break;
+            }
+            self.step(|| 0, left_ns)?;
+        }
+        Ok(Instant::now())
+    }
+
+    /// Does what is due, and waits for sockets, at most until `next_ns`.
+    fn step(&mut self, now: impl Fn() -> Nanos, next_ns: Nanos) -> io::Result<()> {
+        while let Some(Reverse((due_ns, due))) = self.due.peek().copied()
+            && due_ns <= now()
+        {
+            self.due.pop();
+            self.happen(due, due_ns)?;
+        }
+        let next_ns = self.due.peek().map_or(next_ns, |Reverse((due_ns, _))| next_ns.min(*due_ns));
+        for token in self.sockets.wait(next_ns.saturating_sub(now()).min(LOOKS_NS))? {
+            self.ready(token, now())?;
+        }
+        Ok(())
+    }
+
+    /// Serves until all requests have ended that count. Also returns when the first one could come.
+    pub fn run(mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<(Run, Instant)> {
+        let begin = self.wait(ready, stop)?;
+        let now = || begin.elapsed().as_nanos() as Nanos;
         let window = self.setup.window();
         let plan = self.setup.plan.servers.iter().enumerate();
         let quantum_ns = self.setup.ticks.quantum_ns;
-        self.due =
-            plan.map(|(i, own)| Reverse((own.quantum * quantum_ns, Due::Change(i)))).collect();
+        self.due.extend(plan.map(|(i, own)| Reverse((own.quantum * quantum_ns, Due::Change(i)))));
         let (mut next, mut counted) = (0, 0);
         while !stop.load(Relaxed) {
-            let now = || begin.get().map(|begin| begin.elapsed().as_nanos() as Nanos);
-            while let Some(at_ns) = now()
-                && let Some(request) = self.requests.get(next).filter(|own| own.at_ns <= at_ns)
-            {
+            while let Some(request) = self.requests.get(next).filter(|own| own.at_ns <= now()) {
                 if window.contains(&request.at_ns) {
-                    self.run.late_ns.push(at_ns - request.at_ns);
+                    self.run.late_ns.push(now() - request.at_ns);
                     counted = next + 1;
                 }
                 self.send(next)?;
                 next += 1;
             }
-            // Before the begin, only health checks come.
-            let at_ns = now().unwrap_or(0);
-            while let Some(Reverse((due_ns, due))) = self.due.peek().copied()
-                && due_ns <= at_ns
-            {
-                self.due.pop();
-                self.happen(due, due_ns)?;
-            }
             let has_ended = || self.under_way[..counted].iter().all(Option::is_none);
-            if at_ns >= self.setup.limit_ns || at_ns >= window.end && has_ended() {
+            if now() >= self.setup.limit_ns || now() >= window.end && has_ended() {
                 break;
             }
-            let arrival_ns = self.requests.get(next).map(|request| request.at_ns);
-            let due_ns = self.due.peek().map(|Reverse((due_ns, _))| *due_ns);
-            let next_ns = arrival_ns.into_iter().chain(due_ns).min().unwrap_or(Nanos::MAX);
-            let wait_ns = now().map_or(LOOKS_NS, |at_ns| next_ns.saturating_sub(at_ns));
-            for token in self.sockets.wait(wait_ns.min(LOOKS_NS))? {
-                self.ready(token, now().unwrap_or(0))?;
-            }
+            self.step(now, self.requests.get(next).map_or(Nanos::MAX, |request| request.at_ns))?;
         }
-        Ok(self.finish())
+        Ok((self.finish(), begin))
     }
 
     /// What has no answer yet has waited until now.
@@ -198,8 +236,8 @@ impl<'a> Bench<'a> {
         if self.under_way[number].take().is_none() || !self.setup.window().contains(&arrived_ns) {
             return;
         }
-        self.run.arrived += 1;
-        self.run.answered += u64::from(outcome == Outcome::Ok);
+        self.run.counts.arrived += 1;
+        self.run.counts.by_outcome[outcome as usize] += 1;
         if outcome.has_latency() {
             self.run.took_ns.push(at_ns.saturating_sub(arrived_ns));
         }
@@ -290,6 +328,8 @@ impl<'a> Bench<'a> {
                     socket.role = Role::Client(node, None);
                     let outcome = match head.split(' ').nth(1) {
                         Some("200") => Outcome::Ok,
+                        Some("502") => Outcome::Lost,
+                        Some("503") => Outcome::Refused,
                         Some("504") => Outcome::TimedOut,
                         _ => Outcome::Failed,
                     };
@@ -317,9 +357,14 @@ impl<'a> Bench<'a> {
     fn asked(&mut self, token: Token, id: usize, head: &str, at_ns: Nanos) {
         let number = head.lines().find_map(|line| {
             let (name, value) = line.split_once(": ")?;
-            name.eq_ignore_ascii_case("x-lbsim").then(|| value.parse::<usize>().ok())?
+            name.eq_ignore_ascii_case("x-lbsim").then_some(value)
         });
-        let request = number.and_then(|number| self.requests.get(number));
+        if self.checked.is_none() || id == 0 && number.is_none() {
+            self.checked = Some(Instant::now());
+        }
+        let request = number.and_then(|number| self.requests.get(number.parse::<usize>().ok()?));
+        let counts = request.is_some_and(|request| self.setup.window().contains(&request.at_ns));
+        self.run.served += u64::from(counts);
         let ask = request.map_or(Ask::Check, |request| Ask::Request(request.demand));
         match self.states[id].ask(token, ask) {
             Some(status) => self.answer(token, status),

@@ -27,7 +27,7 @@ mod trial {
     }
 }
 
-pub use files::{File, Line, System, system};
+pub use files::{Copied, File, Line, Places, System, system};
 pub use trial::{run, version};
 
 use std::path::Path;
@@ -35,17 +35,26 @@ use std::sync::atomic::AtomicBool;
 
 use sim_core::base::ids::NodeId;
 use sim_core::base::time::{MILLISECOND, Nanos};
-use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::{Change, Planned};
 use sim_core::config::setup::Setup;
+use sim_core::config::{Arrivals, Scenario, ZoneRule};
+use sim_core::model::arrivals::TraceRecord;
+use sim_core::model::result::{Counts, Outcome};
 use sim_core::node::traffic::{Arrival, Traffic};
+
+/// A load balancer and its configuration.
+#[derive(Clone, Copy)]
+pub struct Program<'a> {
+    pub system: &'a System,
+    /// Instead of the one that is installed.
+    pub path: Option<&'a Path>,
+    pub file: File<'a>,
+}
 
 /// Runs at the same time, each with load balancers of its own.
 pub struct Proof<'a> {
-    pub system: &'static System,
-    /// Instead of the one that is installed.
-    pub program: Option<&'a Path>,
-    pub file: File<'a>,
+    /// One, or those of a chain.
+    pub programs: &'a [Program<'a>],
     pub trials: Vec<Trial>,
     pub stop: &'a AtomicBool,
     /// Hears which share is done.
@@ -81,10 +90,13 @@ struct Request {
 /// What the clients saw, of the requests that count.
 #[derive(Clone, Debug, Default)]
 pub struct Run {
-    arrived: u64,
-    answered: u64,
+    pub counts: Counts,
+    /// Attempts that reached a server.
+    pub served: u64,
     /// Times until an answer came or was given up, the shortest first.
-    took_ns: Vec<Nanos>,
+    pub took_ns: Vec<Nanos>,
+    /// The lines that the programs wrote, and when.
+    pub log: Vec<(Nanos, String)>,
     /// How late requests were sent, the least first.
     late_ns: Vec<Nanos>,
 }
@@ -92,7 +104,7 @@ pub struct Run {
 impl Run {
     /// Share of the requests.
     pub fn failed(&self) -> f64 {
-        1.0 - self.answered as f64 / self.arrived.max(1) as f64
+        1.0 - self.counts.of(Outcome::Ok) as f64 / self.counts.arrived.max(1) as f64
     }
 
     pub fn p99_ms(&self) -> f64 {
@@ -122,27 +134,45 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
             "emulated servers have slots and a queue, and nothing else",
         ),
         (scenario.workload.closed_loop.is_some(), "emulated clients do not wait for each other"),
-        (!setup.plan.nodes.is_empty(), "the load balancers themselves cannot fail here"),
-        (setup.plan.servers.iter().any(tells), "emulated servers tell nobody that they come or go"),
+        (
+            matches!(scenario.workload.arrivals, Arrivals::Trace(_)),
+            "emulated clients need a rate, not a trace",
+        ),
+        (scenario.under(0).zones != ZoneRule::All, "a copy of the file knows no zones"),
+        (
+            !setup.plan.nodes.is_empty(),
+            "a copy has the file of a load balancer, not what sends clients to another one",
+        ),
+        (
+            setup.plan.servers.iter().any(tells),
+            "a copy has the file of a load balancer, not what tells it that servers come and go",
+        ),
     ];
     reasons.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
 impl Trial {
-    /// With the same requests as that replication of the first policy.
-    pub fn new(scenario: &Scenario, replication: u32, lines: Vec<Line>) -> Self {
+    /// With the same requests as that replication of the first policy; of a trace, the first load balancer gets the first one, and so on.
+    pub fn new(
+        scenario: &Scenario,
+        replication: u32,
+        trace: &[TraceRecord],
+        lines: Vec<Line>,
+    ) -> Self {
         let scenario = scenario.under(0);
         let setup = Setup::new(&scenario, 0, replication);
-        Self { requests: requests(&scenario, &setup), setup, lines }
+        Self { requests: requests(&scenario, &setup, trace), setup, lines }
     }
 }
 
 /// Those of a run, in order of time.
-fn requests(scenario: &Scenario, setup: &Setup) -> Vec<Request> {
+fn requests(scenario: &Scenario, setup: &Setup, trace: &[TraceRecord]) -> Vec<Request> {
     let arrivals = &scenario.workload.arrivals;
     let traffic = (0..setup.nodes).map(|node| Traffic::new(setup, arrivals, NodeId(node)));
     let mut requests = Vec::new();
     for (node, mut traffic) in (0..).zip(traffic) {
+        let share = trace.iter().skip(node as usize).step_by(setup.nodes as usize);
+        share.for_each(|record| traffic.feed(*record));
         let mut arrivals = Vec::new();
         traffic.take_before(setup.limit_ns, &mut arrivals);
         let own = |of: &Arrival| Request { at_ns: of.at_ns, node, demand: of.demand, key: of.key };

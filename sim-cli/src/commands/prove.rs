@@ -14,7 +14,7 @@ use lbsim_answers::drill::{self, Change, Drill, Fleet, Row, Simulate, ms, p99_ms
 use lbsim_answers::output::Failure;
 use lbsim_answers::scenario::{Overrides, name, parse_override};
 use lbsim_import::proxy::{self, chosen};
-use lbsim_prove::{File, Line, Proof, Run, System, Trial, is_possible, system, version};
+use lbsim_prove::{File, Line, Program, Proof, Run, System, Trial, is_possible, system, version};
 use sim_core::config::{Accident, Scenario};
 use sim_core::document::nearest;
 use sim_core::report::Point;
@@ -39,6 +39,8 @@ const LATE_MS: f64 = 3.0;
 /// So many more or fewer requests fail really, as a share of all, and of those that fail: more is not by chance.
 const DIFFERS: f64 = 5e-3;
 const DIFFERS_PART: f64 = 0.15;
+/// The way to an emulated server. It matters: the sooner a dead server refuses, the idler it looks.
+const LOOPBACK: &str = "{ constant.mean = '50us' }";
 /// Steps of the progress.
 const STEPS: u64 = 1_000_000;
 
@@ -99,7 +101,9 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, Failure> {
     let fleet = Fleet::new(&drilled.given.text, &set, &read, simulate);
     let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
     own.fits(&fleet)?;
-    is_possible(&fleet.scenario).map_err(str::to_owned)?;
+    let calm = fleet.scenario(&fleet.accidents[0], std::slice::from_ref(&fleet.today));
+    let calm = calm.map_err(|errors| drilled.given.wrong(&errors))?;
+    is_possible(&calm).map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
     let named = args.accident.as_deref().map(|name| named(&fleet, name)).transpose()?;
     let drill = drill::advice(&fleet, &|text| say(text))?;
     let help = drill.help.first().map(|help| &help.change);
@@ -110,7 +114,10 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, Failure> {
     };
     let mut cases = simulated(&fleet, &accidents, &changes)?;
     let left_out = own.prove(args.program.as_deref(), &mut cases)?;
-    let text = text(&cases, &version) + &own.copied(help, &left_out) + &scaled;
+    let text = text(&cases, &version)
+        + &own.copied(help, &left_out)
+        + &scaled
+        + &untried(&drill, args.all);
     terminal::print(&text)
 }
 
@@ -121,7 +128,7 @@ impl Configuration {
         let fleets = proxy::read(&text);
         let fleets = fleets.ok_or_else(|| format!("{name} configures no load balancer"))?;
         let fleets = fleets.map_err(|error| format!("{name}, {error}"))?;
-        let own = chosen(&fleets, Some(fleet));
+        let own = chosen(&fleets, Some(fleet)).filter(|own| !own.servers.is_empty());
         let own = own.ok_or_else(|| format!("{name} lists no servers"))?;
         let system = system(own.system);
         let system =
@@ -148,7 +155,7 @@ impl Configuration {
         program: Option<&Path>,
         cases: &mut [Case<'_>],
     ) -> Result<Vec<String>, Failure> {
-        let mut left_out = Vec::new();
+        let (mut left_out, file) = (Vec::new(), File { text: &self.text, fleet: &self.fleet });
         let stop = Arc::new(AtomicBool::new(false));
         let ended = signals::catch(&stop)?;
         // All have as many runs, and about as many requests.
@@ -163,9 +170,7 @@ impl Configuration {
             progress.running.store(trials.len() as u64, Relaxed);
             progress.cost_ns.store(STEPS, Relaxed);
             let proof = Proof {
-                system: self.system,
-                program,
-                file: File { text: &self.text, fleet: &self.fleet },
+                programs: &[Program { system: self.system, path: program, file }],
                 trials,
                 stop: &stop,
                 told: &|share| progress.done_ns.store((share * STEPS as f64) as u64, Relaxed),
@@ -186,7 +191,10 @@ impl Configuration {
 
     /// What ran: the lines to paste, and what the copies lack.
     fn copied(&self, help: Option<&Change>, left_out: &[String]) -> String {
-        let lines = help.map_or_else(String::new, |help| drill::text::paste(1, help));
+        let lines = help.map_or_else(
+            || "`lbsim drill` advises no line.\n".to_owned(),
+            |help| drill::text::paste(1, help),
+        );
         let lacks = match left_out {
             [] => String::new(),
             all => format!("; the copy lacks {}", all.join(", ")),
@@ -202,7 +210,9 @@ impl Case<'_> {
         let lines = lines.map(|line| Line { place: line.spot.clone(), text: line.text.clone() });
         let lines: Vec<Line> = lines.collect();
         let runs = self.simulated.runs.iter();
-        runs.map(move |run| Trial::new(&self.simulated.scenario, run.replication, lines.clone()))
+        runs.map(move |run| {
+            Trial::new(&self.simulated.scenario, run.replication, &[], lines.clone())
+        })
     }
 }
 
@@ -222,15 +232,28 @@ fn scaled(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, Strin
     let servers = scenario.configured_count();
     let share_of_servers = share.max(f64::from(SERVERS_LEAST) / f64::from(servers)).min(1.0);
     let part = |count: u32, share: f64| ((f64::from(count) * share).round() as u32).max(1);
+    let fewer = |count: &mut u32, by_zone: &[(String, u32)], share: f64| {
+        if by_zone.is_empty() {
+            *count = part(*count, share);
+            return count.to_string();
+        }
+        let own = by_zone.iter().map(|(zone, count)| (zone, part(*count, share).min(*count)));
+        *count = own.clone().map(|(_, count)| count).sum();
+        let own: Vec<String> = own.map(|(zone, count)| format!("{zone:?} = {count}")).collect();
+        format!("{{ {} }}", own.join(", "))
+    };
     let mut change = |key: String, value: String| set.push((key, value));
     for (number, group) in smaller.servers.iter_mut().enumerate() {
-        group.count = part(group.count, share_of_servers);
         group.capacity = part(group.capacity, share / share_of_servers);
-        change(format!("servers.{number}.count"), group.count.to_string());
+        change(
+            format!("servers.{number}.count"),
+            fewer(&mut group.count, &group.by_zone, share_of_servers),
+        );
         change(format!("servers.{number}.capacity"), group.capacity.to_string());
     }
-    let nodes = scenario.nodes.count.min(NODES_MOST);
-    change("nodes.count".to_owned(), nodes.to_string());
+    let mut nodes = scenario.nodes.count;
+    let share_of_nodes = (f64::from(NODES_MOST) / f64::from(nodes)).min(1.0);
+    change("nodes.count".to_owned(), fewer(&mut nodes, &scenario.nodes.by_zone, share_of_nodes));
     let left = smaller.slots() as f64 / scenario.slots() as f64;
     smaller.scale_load(left);
     change("workload.arrivals".to_owned(), smaller.busier(1.0, 0, 0));
@@ -264,15 +287,27 @@ fn worst(drill: &Drill, all: bool) -> Vec<&Accident> {
     rows.into_iter().map(|row| &row.accident).collect()
 }
 
+/// Why accidents were left out: all of them, or those that break the objective.
+fn untried(drill: &Drill, all: bool) -> String {
+    let broken = drill.broken(0);
+    let rows = drill.rows.iter().enumerate().filter(|(number, _)| all || broken.contains(number));
+    let reasons =
+        rows.filter_map(|(_, row)| possible(&row.accident, &row.points[0].scenario).err());
+    reasons.map(|reason| reason + ".\n").collect()
+}
+
 fn possible(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
     let asks_again = accident.settings.iter().any(|(key, _)| key.starts_with("workload.retries"));
     let reason = if asks_again { Err("emulated clients ask once") } else { is_possible(scenario) };
-    reason.map_err(|reason| format!("{} cannot be tried: {reason}", accident.name))
+    reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", accident.name))
 }
 
 /// As emulated clients and servers can have it.
 fn scenario(fleet: &Fleet<'_>, accident: &Accident, change: &Change) -> Result<Scenario, String> {
-    let scenario = fleet.scenario(accident, std::slice::from_ref(change));
+    let mut here = accident.clone();
+    let hops = ["network.node_server", "network.server_node"];
+    here.settings.extend(hops.map(|key| (key.to_owned(), LOOPBACK.to_owned())));
+    let scenario = fleet.scenario(&here, std::slice::from_ref(change));
     let mut scenario = scenario.map_err(|errors| errors[0].to_string())?;
     possible(accident, &scenario)?;
     // They keep no cookies.
@@ -302,7 +337,7 @@ fn simulated<'a>(
 fn text(cases: &[Case<'_>], version: &str) -> String {
     let mut table = Table::new();
     table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
-    table.set_header(["", "real\nfail", "\np99", "simulated\nfail", "\np99"]);
+    table.set_header(["", "real\nfail", "\np99", "simulated\nfail", "\np99", ""]);
     let mut sentences = Vec::new();
     let mut differ = 0;
     for case in cases {
@@ -312,12 +347,22 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
         }
         let [mean, failed] = spread(case.real.iter().map(Run::failed), share);
         let [_, p99] = spread(case.real.iter().map(Run::p99_ms), ms);
+        let p99 =
+            if case.real.iter().all(|run| run.took_ns.is_empty()) { String::new() } else { p99 };
         let simulated = drill::failed(&case.simulated);
         let real = case.real.iter().map(Run::failed).sum::<f64>() / case.real.len() as f64;
-        differ += usize::from((real - simulated).abs() > DIFFERS + DIFFERS_PART * simulated);
+        let differs = (real - simulated).abs() > DIFFERS + DIFFERS_PART * simulated;
+        differ += usize::from(differs);
         let simulated_p99 = p99_ms(&case.simulated).map_or_else(String::new, ms);
         let title = if is_today { "  today" } else { "  with A" };
-        table.add_row([title, &failed, &p99, &share(simulated), &simulated_p99]);
+        table.add_row([
+            title,
+            &failed,
+            &p99,
+            &share(simulated),
+            &simulated_p99,
+            if differs { "≠" } else { "" },
+        ]);
         sentences.push(if is_today {
             format!("{mean} of the requests really fail")
         } else {

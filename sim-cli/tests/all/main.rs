@@ -8,6 +8,7 @@ mod import;
 mod memory;
 mod my_policy;
 mod odd_inputs;
+mod prove;
 mod readme;
 mod report;
 mod room;

@@ -72,7 +72,7 @@ fn host(address: &str) -> &str {
 }
 
 /// What a directive says behind those words; `None` if it begins with others. Case and `_` do not count.
-fn rest<'t>(text: &'t str, words: &str) -> Option<&'t str> {
+pub fn rest<'t>(text: &'t str, words: &str) -> Option<&'t str> {
     let mut left = text.chars();
     for word in words.chars().filter(|c| *c != '_') {
         let is_same = left.find(|c| *c != '_').is_some_and(|c| c.eq_ignore_ascii_case(&word));

@@ -2,15 +2,21 @@
 
 use lbsim_import::proxy::yaml::{Node, read};
 
-use super::{Copied, File, Places, entries};
+use super::{Copied, File, Places, entries, said};
 
 const OF_CLUSTER: &str = "lb_policy load_balancing_policy round_robin_lb_config least_request_lb_config ring_hash_lb_config \
                           maglev_lb_config common_lb_config outlier_detection health_checks circuit_breakers connect_timeout \
                           max_requests_per_connection preconnect_policy";
 const OF_ROUTE: &str = "retry_policy timeout idle_timeout hedge_policy";
-/// Emulated servers have neither encryption nor other ports.
-const WITHOUT: [&str; 4] =
-    ["tls_options", "transport_socket_match_criteria", "alt_port", "codec_client_type"];
+/// Emulated servers have neither encryption nor other ports, and a copy writes into no log.
+const WITHOUT: [&str; 6] = [
+    "event_log_path",
+    "event_logger",
+    "tls_options",
+    "transport_socket_match_criteria",
+    "alt_port",
+    "codec_client_type",
+];
 
 const HEAD: &str = r#"static_resources:
   listeners:
@@ -48,20 +54,53 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         let own = entries(&mut copied, route, OF_ROUTE, &WITHOUT);
         copied.replace(own, &places.added("route"), "                  ");
         copied.add(0, "  clusters:\n  - name: fleet\n    type: STATIC");
-        let own = entries(&mut copied, cluster, OF_CLUSTER, &WITHOUT);
+        let mut own = entries(&mut copied, cluster, OF_CLUSTER, &WITHOUT);
+        let checks = cluster.into_iter().flat_map(|own| own.items("health_checks")).map(check);
+        let checks = checks.collect::<Result<Vec<_>, _>>()?.join(", ");
+        for (_, text) in own.iter_mut().filter(|(_, text)| text.starts_with("health")) {
+            *text = format!("health_checks: [{checks}]");
+        }
         copied.replace(own, &places.added("cluster"), "    ");
-    })?;
+        Ok::<_, String>(())
+    })??;
     copied
         .left_out
         .retain(|name| !["name", "type", "load_assignment", "cluster"].contains(&&**name));
-    copied.add(
-        0,
-        "    load_assignment:\n      cluster_name: fleet\n      endpoints:\n      - lb_endpoints:",
-    );
-    for server in places.servers {
-        let (host, port) = (server.ip(), server.port());
+    copied.add(0, "    load_assignment:\n      cluster_name: fleet\n      endpoints:");
+    let mut before = "";
+    for (own, server) in places.emulated(&file.fleet.servers) {
+        let priority = said(server, "priority").unwrap_or("0");
+        if std::mem::replace(&mut before, priority) != priority {
+            copied.add(0, &format!("      - priority: {priority}\n        lb_endpoints:"));
+        }
+        let (host, port) = (own.ip(), own.port());
         let address = format!("{{socket_address: {{address: {host}, port_value: {port}}}}}");
-        copied.add(0, &format!("        - endpoint: {{address: {address}}}"));
+        let weight = said(server, "load_balancing_weight").unwrap_or("1");
+        copied.add(
+            0,
+            &format!(
+                "        - {{endpoint: {{address: {address}}}, load_balancing_weight: {weight}}}"
+            ),
+        );
     }
     Ok(copied)
+}
+
+/// A health check as in an Envoy that has had requests: before the first one, checks are a minute apart.
+fn check(check: Node<'_>) -> Result<String, String> {
+    let others = [
+        "grpc_health_check",
+        "custom_health_check",
+        "tcp_health_check.receive",
+        "http_health_check.receive",
+    ];
+    if let Some(key) = others.into_iter().find(|key| check.get(key).is_some()) {
+        return Err(format!(
+            "line {}: emulated servers cannot answer `{key}`: try a file with a plain `http_health_check`",
+            check.line()
+        ));
+    }
+    let interval = check.get("interval").map_or_else(|| "1s".to_owned(), |own| own.flow(&[]));
+    let own = check.flow(&[&WITHOUT[..], &["no_traffic_interval"]].concat());
+    Ok(own.replacen('{', &format!("{{no_traffic_interval: {interval}, "), 1))
 }

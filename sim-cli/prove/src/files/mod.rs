@@ -9,8 +9,8 @@ mod traefik;
 
 use std::net::SocketAddrV4;
 
-use lbsim_import::proxy::Fleet;
 use lbsim_import::proxy::yaml::Node;
+use lbsim_import::proxy::{Fleet, Server, rest};
 
 /// A fleet in a configuration, which is only read.
 #[derive(Clone, Copy)]
@@ -42,7 +42,7 @@ pub struct Copied {
     pub left_out: Vec<String>,
 }
 
-/// A program, and how it is called: in a folder of its own, where FILE is its configuration, and ADDRESS where it listens.
+/// A program, and how it is called: in a folder of its own, where FILE is its configuration.
 pub struct System {
     /// As in `lbsim list systems`.
     pub name: &'static str,
@@ -83,8 +83,7 @@ static SYSTEMS: [System; 5] = [
         title: "Traefik",
         file: "dynamic.yaml",
         version: "traefik version",
-        run: "traefik --entryPoints.web.address=ADDRESS --providers.file.filename=FILE --log.level=WARN \
-              --global.checkNewVersion=false --global.sendAnonymousUsage=false",
+        run: "traefik --configFile=FILE",
         copy: traefik::copy,
     },
     System {
@@ -146,6 +145,13 @@ fn first(text: &str) -> &str {
     text.split([' ', ';', ':', '=']).next().unwrap_or_default()
 }
 
+/// What the file says of a server: its `weight`.
+fn said<'s>(server: &'s Server, key: &str) -> Option<&'s str> {
+    let mut told =
+        server.directives.iter().filter_map(|own| rest(&own.text, &format!("server.{key}")));
+    told.next()
+}
+
 fn has(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|known| known == word)
 }
@@ -158,7 +164,8 @@ fn entries(
     without: &[&str],
 ) -> Vec<(usize, String)> {
     let entries = table.into_iter().flat_map(|table| table.entries(""));
-    let (kept, others): (Vec<_>, Vec<_>) = entries.partition(|(key, _)| has(kept, key));
+    let (kept, others): (Vec<_>, Vec<_>) =
+        entries.partition(|(key, _)| kept.split_whitespace().any(|own| rest(key, own).is_some()));
     for (key, _) in others {
         copied.leave_out(key);
     }

@@ -21,12 +21,17 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             name if has(METHODS, name) => method.push(own),
             name if has(OF_UPSTREAM, name) => upstream.push(own),
             name if has(OF_LOCATION, name) => location.push(own),
-            "proxy_set_header" if text.contains(" Connection") => {
-                location.push((*line, "proxy_set_header Connection '';".to_owned()));
-            }
             "proxy_pass" => {}
             name => copied.leave_out(name),
         }
+    }
+    // Only without this header are connections kept.
+    let words: Vec<&str> = file.text.split_whitespace().collect();
+    if words
+        .windows(2)
+        .any(|two| two[0] == "proxy_set_header" && two[1].eq_ignore_ascii_case("connection"))
+    {
+        location.push((0, "proxy_set_header Connection '';".to_owned()));
     }
     let new_method = places.added("upstream");
     if !new_method.is_empty() {

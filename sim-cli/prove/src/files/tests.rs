@@ -7,7 +7,7 @@ use lbsim_import::proxy::{chosen, read};
 use sim_core::config::Scenario;
 
 use super::*;
-use crate::{Proof, Trial, run};
+use crate::{Program, Proof, Trial, run};
 
 /// A file, a line that repeats what has failed, and its place.
 const SAMPLES: [(&str, &str, &str, &str); 5] = [
@@ -69,7 +69,7 @@ fn copies_have_one_fleet() {
     }
 }
 
-/// One of ten servers answers errors: a tenth of the requests fails, about, and none if they are repeated. `cargo xtask proxies`
+/// One of ten servers answers errors: its share of the requests fails, and none if they are repeated. `cargo xtask proxies`
 /// installs the programs and asks for it.
 #[test]
 fn proxies_do_as_simulated() {
@@ -87,18 +87,20 @@ fn proxies_do_as_simulated() {
     let scenario = Scenario::parse(scenario, &[], &|_| Err(String::new())).expect("a scenario");
     let prove = |(name, text, place, line)| {
         let (fleet, lines) = sample((text, place, line));
-        let trials = [Vec::new(), lines].map(|lines| Trial::new(&scenario, 0, lines));
+        let trials = [Vec::new(), lines].map(|lines| Trial::new(&scenario, 0, &[], lines));
         let proof = Proof {
-            system: system(name).expect(name),
-            program: None,
-            file: File { text, fleet: &fleet },
+            programs: &[Program {
+                system: system(name).expect(name),
+                path: None,
+                file: File { text, fleet: &fleet },
+            }],
             trials: trials.into(),
             stop: &AtomicBool::new(false),
             told: &|_| {},
         };
         let proved = run(&proof).expect(name);
         let [today, with] = [0, 1].map(|run: usize| proved.runs[run].failed());
-        let is_right = (0.03..0.2).contains(&today) && with < 0.01;
+        let is_right = (0.03..0.3).contains(&today) && with < 0.01;
         assert!(is_right, "{name}: {today} fail, and {with} with `{line}`");
     };
     let prove = &prove;

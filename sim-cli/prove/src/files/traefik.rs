@@ -3,15 +3,21 @@
 use lbsim_import::proxy::traefik::read;
 use lbsim_import::proxy::yaml::Node;
 
-use super::{Copied, File, Places, entries};
+use super::{Copied, File, Places, entries, said};
 
 const OF_SERVICE: &str = "strategy healthCheck passiveHealthCheck";
 const OF_TRANSPORT: &str = "forwardingTimeouts maxIdleConnsPerHost disableHTTP2";
 /// Emulated servers have neither encryption nor other ports.
 const WITHOUT: [&str; 3] = ["port", "scheme", "hostname"];
 
+/// Its static configuration is in the same file: it would prefer /etc/traefik/traefik.yml to any options.
+const HEAD: &str = "global: {checkNewVersion: false, sendAnonymousUsage: false}
+log: {level: WARN, noColor: true}
+providers: {file: {filename: dynamic.yaml, watch: false}}";
+
 pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
+    copied.add(0, &format!("{HEAD}\nentryPoints: {{web: {{address: '{}'}}}}", places.balancer));
     read(file.text, |documents| {
         let get = |path: String| documents.iter().find_map(|document| document.get(&path));
         let name = &*file.fleet.name;
@@ -52,9 +58,10 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     })?;
     copied.left_out.retain(|name| name != "servers");
     copied.add(0, "        servers:");
-    places
-        .servers
-        .iter()
-        .for_each(|server| copied.add(0, &format!("        - url: http://{server}")));
+    for (address, server) in places.emulated(&file.fleet.servers) {
+        let weight =
+            said(server, "weight").map_or_else(String::new, |own| format!(", weight: {own}"));
+        copied.add(0, &format!("        - {{url: 'http://{address}'{weight}}}"));
+    }
     Ok(copied)
 }

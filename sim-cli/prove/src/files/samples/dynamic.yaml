@@ -19,3 +19,4 @@ http:
         servers:
         - url: https://192.0.2.1
         - url: https://192.0.2.2
+          weight: 2

@@ -25,3 +25,7 @@ static_resources:
       endpoints:
       - lb_endpoints:
         - endpoint: {address: {socket_address: {address: app.example.com, port_value: 443}}}
+          load_balancing_weight: 2
+      - priority: 1
+        lb_endpoints:
+        - endpoint: {address: {socket_address: {address: spare.example.com, port_value: 443}}}
