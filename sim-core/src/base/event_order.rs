@@ -57,7 +57,7 @@ impl<T: Copy + Default> Sorter<T> {
             });
         }
         let sorted = &mut self.sorted[..len];
-        insertion_sort(sorted, less);
+        insertion_sort(sorted, 1, less);
         sorted
     }
 
@@ -95,9 +95,10 @@ impl<T: Copy + Default> Sorter<T> {
     }
 }
 
+/// The first `sorted` records are in order already.
 #[inline]
-fn insertion_sort<T: Copy>(records: &mut [T], less: impl Fn(&T, &T) -> bool) {
-    for i in 1..records.len() {
+pub fn insertion_sort<T: Copy>(records: &mut [T], sorted: usize, less: impl Fn(&T, &T) -> bool) {
+    for i in sorted.max(1)..records.len() {
         let (sorted, rest) = records.split_at_mut(i);
         let (Some(last), Some(place)) = (sorted.last_mut(), rest.first_mut()) else { return };
         if !less(place, last) {

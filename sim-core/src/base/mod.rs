@@ -9,6 +9,7 @@ pub mod ziggurat; // exponential and normal samples
 pub mod server_columns; // columns with an entry per server
 pub mod sorted_window; // the last values of a series, in order
 pub mod recent; // entries in the order of their last use
+pub mod numbered; // values by numbers that count up
 pub mod tournament; // the least of many keys
 pub mod ties; // a random one of those with the least key
 pub mod timing_wheel;

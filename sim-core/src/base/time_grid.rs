@@ -7,9 +7,7 @@ pub struct Ticks {
     pub tick_ns: Nanos,
     /// An offset into a tick, shifted by this, fills the upper bits of 32.
     pub offset_shift: u32,
-    /// A multiple of the tick.
     pub quantum_ns: Nanos,
-    pub per_quantum: u64,
     /// `floor(2^64 / tick_ns) + 1`: the product with a time, shifted by 64, is the tick.
     magic: u64,
     /// Times up to here are divided exactly by `magic`.
@@ -27,7 +25,6 @@ impl Ticks {
             tick_ns,
             offset_shift: u32::BITS - offset_bits,
             quantum_ns,
-            per_quantum: quantum_ns / tick_ns,
             magic,
             magic_limit_ns: if tick_ns == 1 { 0 } else { u64::MAX / tick_ns },
         }

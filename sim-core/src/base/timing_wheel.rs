@@ -1,7 +1,7 @@
 //! A timing wheel: records by the tick in which they are due.
 //!
 //! Invariants
-//! 1. `base` is the first tick that has not been taken; nothing is filed before it.
+//! 1. `base` is the first tick that has not been taken; nothing is filed before it, but in a tick that is open.
 //! 2. A record due in `[base, base + slots)` is in the bucket `tick % slots` or in `overflow`; `refile_at` is the
 //!    earliest tick in `overflow`.
 //! 3. Buckets are chains of pooled blocks, so memory follows the number of records. The block freed last is reused
@@ -9,11 +9,17 @@
 //!
 //! Filing is O(1), taking a bucket O(records). The records of a bucket come in no particular order.
 
+#![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]
+
 use std::collections::BTreeMap;
+
+use super::event_order::insertion_sort;
 
 const NONE: u32 = u32::MAX;
 /// Records in one block: 256 bytes for the 16-byte records of the hot path.
 const BLOCK: usize = 16;
+/// More records than this are not sorted by insertion.
+const FEW: usize = 12;
 
 #[derive(Clone, Debug)]
 pub struct Wheel<T> {
@@ -31,6 +37,9 @@ pub struct Wheel<T> {
     /// Records that were far ahead, by revolution of the wheel.
     overflow: BTreeMap<u64, Vec<(u64, T)>>,
     refile_at: u64,
+    /// Those of the tick that is open. The first `sorted` of them are in order, the next one last.
+    present: Vec<T>,
+    sorted: usize,
 }
 
 /// A chain of blocks, all full but the last.
@@ -58,22 +67,27 @@ impl<T: Copy + Default> Wheel<T> {
             free: NONE,
             overflow: BTreeMap::new(),
             refile_at: u64::MAX,
+            present: Vec::new(),
+            sorted: 0,
         }
     }
 
-    /// Files `record` under `tick`, which has not been taken yet.
-    #[inline]
+    /// Files `record` under `tick`, which is open or has not been taken yet.
+    #[inline(always)]
     pub fn push(&mut self, tick: u64, record: T) {
         *self.place(tick) = record;
     }
 
     /// Where a record under `tick` is written. The record itself is no argument: the calls of cold functions would
     /// force every record onto the stack.
-    #[inline]
+    #[inline(always)]
     fn place(&mut self, tick: u64) -> &mut T {
-        debug_assert!(tick >= self.base, "tick {tick} was taken, the wheel is at {}", self.base);
-        if tick - self.base > self.mask {
-            return self.place_far(tick);
+        if tick.wrapping_sub(self.base) > self.mask {
+            if tick >= self.base {
+                return self.place_far(tick);
+            }
+            debug_assert!(tick + 1 == self.base, "tick {tick} was taken");
+            return self.present.push_mut(T::default());
         }
         let slot = (tick & self.mask) as usize;
         let cursor = &mut self.buckets[slot].cursor;
@@ -215,11 +229,62 @@ impl<T: Copy + Default> Wheel<T> {
         self.clear(tick);
     }
 
+    /// Moves to `tick` for somebody who takes its records one by one, and may add to them meanwhile. What is left of the tick
+    /// before is dropped.
+    #[inline]
+    pub fn open(&mut self, tick: u64) {
+        self.advance(tick);
+        self.present.clear();
+        self.sorted = 0;
+        if self.has(tick) {
+            let mut present = std::mem::take(&mut self.present);
+            self.take(tick, &mut present);
+            self.present = present;
+        }
+        self.advance(tick + 1);
+    }
+
+    /// The records of the tick that is open, in no particular order.
+    pub fn present(&self) -> &[T] {
+        &self.present
+    }
+
+    /// The first of them.
+    #[inline]
+    pub fn first(&mut self, less: impl Fn(&T, &T) -> bool) -> Option<&T> {
+        if self.sorted < self.present.len() {
+            if self.present.len() > 1 {
+                self.sort(less);
+            }
+            self.sorted = self.present.len();
+        }
+        self.present.last()
+    }
+
+    #[inline(never)]
+    fn sort(&mut self, less: impl Fn(&T, &T) -> bool) {
+        let Self { present, sorted, .. } = self;
+        if present.len() <= FEW {
+            insertion_sort(present, *sorted, |a, b| less(b, a));
+        } else if present.len() > *sorted + 1 {
+            present.sort_unstable_by(|a, b| less(a, b).cmp(&less(b, a)));
+        } else if let Some(new) = present.pop() {
+            present.insert(present.partition_point(|other| less(&new, other)), new);
+        }
+    }
+
+    /// Takes what [`Wheel::first`] has just returned.
+    #[inline]
+    pub fn take_first(&mut self) -> T {
+        self.sorted -= 1;
+        self.present.pop().expect("there is a first one")
+    }
+
     /// All records, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         let due = self.base..=self.base + self.mask;
         let near = due.flat_map(|tick| self.slices(tick).flatten());
-        near.chain(self.overflow.values().flatten().map(|(_, record)| record))
+        near.chain(&self.present).chain(self.overflow.values().flatten().map(|(_, record)| record))
     }
 
     /// The first tick with a record.
@@ -240,7 +305,7 @@ impl<T: Copy + Default> Wheel<T> {
         // All words after the first, round to the first itself, 64 of them at a time.
         let mut word = first + 1;
         while word <= first + words {
-            let at = word % words;
+            let at = word & (words - 1);
             let busy = self.busy[at / 64] >> (at % 64);
             if busy == 0 {
                 // To the next group of words, or to the first of all.

@@ -10,7 +10,7 @@ use crate::document::reader::list;
 use crate::model::distribution::{DelayDistribution, ServiceDistribution};
 
 /// Longest tick the engine's 29-bit offsets can hold [ns].
-const TICK_NS_MAX: Nanos = 1 << 29;
+pub const TICK_NS_MAX: Nanos = 1 << 29;
 /// Longest control quantum [ns].
 const QUANTUM_NS_MAX: Nanos = 3_600 * SECOND;
 /// Placeholder until [`EngineConfig::complete`] replaces it.

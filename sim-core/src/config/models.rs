@@ -27,13 +27,17 @@ impl Scenario {
             || self.has_faults(|kind| matches!(kind, FaultKind::Partition { .. }))
     }
 
-    /// Whether servers need the general model under a policy, which simulates each completion as an event.
+    /// Whether any server needs the general model under a policy, which simulates each completion as an event.
     pub fn needs_events(&self, policy: &PolicyConfig) -> bool {
+        self.all_need_events(policy) || self.has_faults(FaultKind::changes_service)
+    }
+
+    /// The same for servers that no fault hits.
+    pub fn all_need_events(&self, policy: &PolicyConfig) -> bool {
         let Self { workload, .. } = self;
         self.servers.iter().any(|g| g.autoscale.is_some() || g.conduct != Conduct::default())
             || policy.needs().messages()
             || workload.attempts.can_cancel()
-            || self.has_faults(FaultKind::changes_service)
     }
 
     /// Whether there are such faults, or may be by chance.

@@ -8,6 +8,9 @@ use crate::policy::view::Freshness;
 #[derive(Clone, Debug)]
 pub struct Clock {
     pub tick: u64,
+    tick_ns: Nanos,
+    /// Ticks in a quantum.
+    per_quantum: u64,
     /// The quantum that starts with this tick, if one does.
     pub boundary: Option<u64>,
     /// Index of the next planned change of servers.
@@ -34,6 +37,8 @@ impl Clock {
     pub fn new(setup: &Setup, parallel_from: u64) -> Self {
         Self {
             tick: 0,
+            tick_ns: setup.ticks.tick_ns,
+            per_quantum: setup.ticks.quantum_ns / setup.ticks.tick_ns,
             boundary: Some(0),
             next_fault: 0,
             links: Links::default(),
@@ -49,8 +54,8 @@ impl Clock {
         }
     }
 
-    pub fn now_ns(&self, setup: &Setup) -> Nanos {
-        setup.ticks.start_ns(self.tick)
+    pub const fn now_ns(&self) -> Nanos {
+        self.tick * self.tick_ns
     }
 
     /// Those of the workers that have a task in this tick.
@@ -64,29 +69,35 @@ impl Clock {
         self.boundary.filter(|&quantum| quantum >= self.next_control.min(self.next_gossip))
     }
 
-    /// A request phase has left something for the control phases: they are due on the next boundary.
-    pub fn call_control(&mut self, setup: &Setup) {
-        self.next_control = self.tick / setup.ticks.per_quantum + 1;
+    /// A request has left something for the control phases: they are due on the boundary after that moment. Returns when they are [ns].
+    pub fn call_control(&mut self, at_ns: Nanos) -> Nanos {
+        self.next_control = self.next_control.min(at_ns / (self.per_quantum * self.tick_ns) + 1);
+        self.next_ns()
     }
 
     /// The next tick in which anything can happen.
-    pub fn next_tick(&self, setup: &Setup) -> u64 {
+    pub fn next_tick(&self) -> u64 {
         let quantum = self.next_control.min(self.next_gossip);
-        let control = quantum.saturating_mul(setup.ticks.per_quantum);
+        let control = quantum.saturating_mul(self.per_quantum);
         self.next_request.min(control).max(self.tick + 1)
+    }
+
+    /// When that begins [ns].
+    pub fn next_ns(&self) -> Nanos {
+        self.next_tick().saturating_mul(self.tick_ns)
     }
 
     /// Moves to it.
     pub fn close(&mut self, setup: &Setup) {
-        self.tick = self.next_tick(setup);
-        let quantum = self.tick / setup.ticks.per_quantum;
-        self.boundary = (quantum * setup.ticks.per_quantum == self.tick).then_some(quantum);
+        self.tick = self.next_tick();
+        let quantum = self.tick / self.per_quantum;
+        self.boundary = (quantum * self.per_quantum == self.tick).then_some(quantum);
         self.only_gossip = self.tick < self.next_request && quantum < self.next_control;
         self.freshness = Freshness::on_boundary(setup, quantum);
     }
 
     /// After the measurement window, the run may end on every boundary.
     pub fn may_end(&self, setup: &Setup) -> bool {
-        self.now_ns(setup) > setup.window_end_ns && self.boundary.is_some()
+        self.now_ns() > setup.window_end_ns && self.boundary.is_some()
     }
 }

@@ -10,7 +10,7 @@ pub fn run(tick: &mut Tick<'_>) {
     let Run { setup, clock, workers, .. } = &mut *tick.run;
     tick.shards.for_each(clock.parallel, &|shard, Shard { servers, responses, .. }| {
         responses.open(&setup.ticks, clock.tick);
-        let mut inbox = std::mem::take(&mut servers.inbox);
+        let inbox = &mut servers.inbox;
         inbox.clear();
         let sent = workers.iter().map(|worker| &worker.outbox.by_shard[shard]);
         for sent in sent.flat_map(|sent| sent.slices(clock.tick)) {
@@ -23,11 +23,10 @@ pub fn run(tick: &mut Tick<'_>) {
                 !is_cut
             });
         }
-        servers.serve(setup, clock.tick, &inbox, responses);
-        servers.inbox = inbox;
+        servers.serve(setup, clock.tick, responses);
     });
     if tick.shards.servers.iter().any(Servers::has_breakdowns) {
-        clock.call_control(setup);
+        clock.call_control(clock.now_ns());
     }
 }
 

@@ -1,209 +1,273 @@
-//! The requests of a small fleet one after the other: between two control steps there are no ticks.
+//! The events of a small fleet one after the other, in place of the request phases: a tick with one event costs more than the event.
 //!
-//! With a constant delay, attempts reach their servers in the order in which they are sent. So a server says when it will answer as
-//! soon as an attempt is sent, unless it arrives after the next control step.
+//! Messages wait where they always do, but their ticks are long enough for several requests, and one may arrive in the tick in
+//! which it is sent. Servers are ahead of load balancers by the shortest delay, so most attempts are served right after they are sent.
 
-use std::cmp::Reverse;
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use super::state::{Nodes, Run, Tick};
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
-use crate::base::timing_wheel::Wheel;
+use super::selection::Shared;
+use super::selection::single::{self, NodeEvent};
+use super::state::{Run, Tick};
+use crate::base::time::{Nanos, seconds};
+use crate::base::time_grid::Ticks;
 use crate::config::setup::Setup;
-use crate::config::{Arrivals, OnNoServer};
-use crate::messages::Status;
-use crate::messages::attempt_result::AttemptResult;
-use crate::model::result::Outcome;
-use crate::node::counters::WorkerBuffers;
-use crate::node::traffic::Traffic;
-use crate::policy::view::{Candidates, Freshness};
-use crate::policy::{Policy, with_policy};
-use crate::server::Servers;
+use crate::config::{Arrivals, Scenario, TICK_NS_MAX};
+use crate::messages::{Dispatch, Responses};
+use crate::node::traffic::{Arrival, Traffic};
+use crate::policy::view::Freshness;
 
-/// More load balancers take phases of their own.
-const NODES_MAX: u32 = 16;
+/// More load balancers take phases: where every request ends with its first response, and otherwise.
+const NODES_MAX: [u32; 2] = [16, 128];
 /// With more arrivals in a tick, phases are as fast.
 const ARRIVALS_MAX: f64 = 8.0;
-/// Answers that are sorted together, on average.
-const SORTED: f64 = 8.0;
+/// Arrivals in a tick of messages, on average.
+const ARRIVALS: f64 = 7.0;
 
 #[derive(Debug)]
 pub struct EventLoop {
-    to_server_ns: Nanos,
-    to_node_ns: Nanos,
-    /// Those that reach their servers after the next control step, in this order.
-    pub sent: VecDeque<Sent>,
-    /// On their way to load balancers, by step.
-    answers: Wheel<Answer>,
-    /// A step takes 2 to the power of this [ns].
-    step_bits: u32,
-    /// The present step, and its answers: the next one comes last.
-    step: u64,
-    due: Vec<Answer>,
+    /// Nothing happens before, not even a control step [ns].
+    pub next_ns: Nanos,
+    /// The tick of messages after the one that is open.
+    next_tick: u64,
+    /// No message takes less [ns].
+    delay_ns: Nanos,
+    /// How far servers may be ahead [ns].
+    lead_ns: Nanos,
+    /// Attempts of a plain fleet that arrive after the next control step, in order, and when [ns].
+    pub sent: VecDeque<(Nanos, Dispatch)>,
+    /// No load balancer has anything to do by itself before this moment [ns], and which one is the first.
+    own: (Nanos, u32),
+    /// Of servers in front, in order, each with its load balancer.
+    calls: VecDeque<(Arrival, u32)>,
     freshness: Freshness,
-    /// Until when that holds.
-    quantum_end_ns: Nanos,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Sent {
-    at_server_ns: Nanos,
-    demand: u64,
-    server: u32,
-    node: u32,
-    attempt: u32,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Answer {
-    at_ns: Nanos,
-    /// Of the request.
-    arrived_ns: Nanos,
-    is_full: bool,
-    server: u32,
-    node: u32,
-    attempt: u32,
-}
-
-impl Answer {
-    /// The order at a load balancer: that of [`crate::messages::Response`].
-    const fn order(&self) -> (Nanos, u64) {
-        (self.at_ns, (self.is_full as u64) << 32 | self.attempt as u64)
-    }
 }
 
 impl EventLoop {
-    /// `None` if the run needs phases, or is as fast with them.
-    pub fn new(setup: &Setup, arrivals_a_tick: f64) -> Option<Self> {
-        let is_plain = !setup.needs_general_loop
-            && !setup.needs_events
-            && setup.zones.is_none()
-            && setup.plan.nodes.is_empty()
-            && !matches!(setup.workload.arrivals, Arrivals::Trace(_))
-            && setup.health.on_no_server == OnNoServer::Reject;
-        let is_small = setup.nodes <= NODES_MAX && arrivals_a_tick < ARRIVALS_MAX;
-        let delays = setup.node_server.constant_ns().zip(setup.server_node.constant_ns());
-        let (to_server_ns, to_node_ns) = delays.filter(|_| is_plain && is_small)?;
-        let step_ns = SORTED / arrivals_a_tick.max(1e-9) * setup.ticks.tick_ns as f64;
-        Some(Self {
-            to_server_ns,
-            to_node_ns,
-            sent: VecDeque::new(),
-            answers: Wheel::new(256),
-            step_bits: (step_ns as Nanos).max(1).ilog2(),
-            step: 0,
-            due: Vec::new(),
-            freshness: Freshness::ALL,
-            quantum_end_ns: 0,
+    /// False if any of the fleets of a run needs phases, or is as fast with them.
+    pub fn suits(fleets: &[(Cow<'_, Scenario>, Setup)]) -> bool {
+        fleets.iter().all(|(scenario, setup)| {
+            let is_general = setup.needs_general_loop || fleets.len() > 1;
+            let has_events = setup.all_need_events || scenario.needs_events(&setup.policy);
+            (is_general || !has_events && setup.node_server.constant_ns().is_some())
+                && setup.plan.nodes.is_empty()
+                && setup.plan.links.is_empty()
+                && !setup.needs.messages()
+                && !matches!(setup.workload.arrivals, Arrivals::Trace(_))
+                && setup.nodes <= NODES_MAX[usize::from(is_general)]
+                && scenario.arrivals_per_s() * seconds(setup.ticks.tick_ns) < ARRIVALS_MAX
         })
     }
 
-    /// Load balancers and arrivals [ns] of the requests in flight.
-    pub fn requests(&self) -> impl Iterator<Item = (u32, Nanos)> {
-        let sent = self.sent.iter().map(|sent| (sent.node, sent.at_server_ns - self.to_server_ns));
-        let answers = self.answers.iter().chain(&self.due);
-        sent.chain(answers.map(|answer| (answer.node, answer.arrived_ns)))
-    }
-
-    /// A server receives an attempt, after all earlier ones.
-    fn serve(&mut self, setup: &Setup, servers: &mut Servers, sent: &Sent) {
-        let Sent { at_server_ns, demand, server, node, attempt } = *sent;
-        let (status, done_ns) = servers.admit(setup, server, at_server_ns, demand);
-        let at_ns = done_ns + self.to_node_ns;
-        let (arrived_ns, is_full) = (at_server_ns - self.to_server_ns, status == Status::Full);
-        let answer = Answer { at_ns, arrived_ns, is_full, server, node, attempt };
-        let step = at_ns >> self.step_bits;
-        if step > self.step {
-            self.answers.push(step, answer);
-        } else {
-            let place = self.due.partition_point(|other| other.order() > answer.order());
-            self.due.insert(place, answer);
+    /// Also sets the ticks of messages.
+    pub fn new(scenario: &Scenario, setup: &mut Setup) -> Self {
+        let tick_ns = (ARRIVALS * 1e9 / scenario.arrivals_per_s()) as Nanos;
+        setup.fleet.ticks = Ticks::new(tick_ns.clamp(1, TICK_NS_MAX), setup.ticks.quantum_ns);
+        let delay_ns = scenario.engine.tick_ns;
+        // A control step that servers call for must find them at its moment.
+        let lead_ns = if setup.can_break_down() { 0 } else { delay_ns };
+        let freshness = Freshness::on_boundary(setup, 0);
+        Self {
+            sent: VecDeque::new(),
+            next_ns: 0,
+            next_tick: 0,
+            delay_ns,
+            lead_ns,
+            own: (0, 0),
+            calls: VecDeque::new(),
+            freshness,
         }
     }
 
-    /// The next answer that has come up to `until_ns`.
-    fn next_answer(&mut self, until_ns: Nanos) -> Option<Answer> {
-        while self.due.is_empty() && self.step < until_ns >> self.step_bits {
-            self.step += 1;
-            self.answers.take(self.step, &mut self.due);
-            self.due.sort_unstable_by_key(|answer| Reverse(answer.order()));
+    /// A server in front calls its load balancer.
+    pub fn hand(&mut self, node: u32, call: Arrival) {
+        let order = |call: &Arrival| (call.at_ns, call.session, call.demand);
+        if self.calls.back().is_none_or(|(last, _)| order(last) < order(&call)) {
+            return self.calls.push_back((call, node));
         }
-        self.due.pop_if(|answer| answer.at_ns <= until_ns)
+        let place = self.calls.partition_point(|(other, _)| order(other) < order(&call));
+        self.calls.insert(place, (call, node));
     }
 
-    /// Load balancers hear the answers that have come up to `until_ns`.
-    fn hear(
-        &mut self,
-        setup: &Setup,
-        nodes: &mut Nodes<'_>,
-        worker: &mut WorkerBuffers,
-        until_ns: Nanos,
-    ) {
-        while let Some(answer) = self.next_answer(until_ns) {
-            let Answer { at_ns, arrived_ns, is_full, server, node, .. } = answer;
-            let (id, server) = (node as usize, ServerId(server));
-            let (status, outcome) =
-                if is_full { (Status::Full, Outcome::Full) } else { (Status::Ok, Outcome::Ok) };
-            let is_measured = setup.window().contains(&arrived_ns);
-            nodes.meters[id].end_after(at_ns - arrived_ns, is_measured, outcome, worker);
-            let view = &mut nodes.view[id];
-            let state = view.count_own(server, false);
-            let response = AttemptResult { at_ns, sent_ns: 0, status: Some(status) };
-            with_policy!(&mut nodes.index[id], policy => policy.on_response(server, &state, &response));
-            if is_full {
-                view.mark_full(server);
-            }
-        }
+    /// The next event of a load balancer that is no response.
+    #[inline]
+    fn take_own(&mut self, at_ns: Nanos) -> (u32, NodeEvent) {
+        let call = self.calls.pop_front_if(|_| at_ns < self.own.0);
+        call.map_or((self.own.1, NodeEvent::Own), |(call, id)| (id, NodeEvent::Call(call)))
     }
 
-    /// A load balancer selects a server for its next request.
-    fn send(&mut self, setup: &Setup, id: usize, nodes: &mut Nodes<'_>) -> Option<Sent> {
-        let arrival = nodes.traffic[id].take();
-        let at_ns = arrival.at_ns;
-        if at_ns >= self.quantum_end_ns {
-            let quantum = at_ns / setup.ticks.quantum_ns;
-            self.freshness = Freshness::on_boundary(setup, quantum);
-            self.quantum_end_ns = (quantum + 1) * setup.ticks.quantum_ns;
+    /// A load balancer has something to do at this moment.
+    pub fn wake(&mut self, at_ns: Nanos, node: u32) {
+        if at_ns < self.own.0 {
+            self.own = (at_ns, node);
         }
-        let measured = usize::from(setup.window().contains(&at_ns));
-        let (meters, view) = (&mut nodes.meters[id], &mut nodes.view[id]);
-        meters.counts[measured].arrived += 1;
-        let candidates = Candidates::new(view, &self.freshness, at_ns, None);
-        let (index, stream) = (&mut nodes.index[id], &mut nodes.streams[id].policy);
-        let chosen = with_policy!(index, policy => policy.choose(&candidates, stream));
-        let Some(server) = chosen else {
-            meters.end(measured > 0, Outcome::Rejected);
-            return None;
-        };
-        let state = view.count_own(server, true);
-        with_policy!(index, policy => policy.on_send(server, &state, at_ns));
-        meters.dispatched += 1;
-        let attempt = nodes.in_flight[id].next_number();
-        let (at_server_ns, server, node) = (at_ns + self.to_server_ns, server.0, id as u32);
-        Some(Sent { at_server_ns, demand: arrival.demand, server, node, attempt })
     }
 }
 
-/// Handles all that happens to requests before `end_ns`, if the run has an event loop.
-pub fn run(tick: &mut Tick<'_>, end_ns: Nanos) {
-    let Tick { run: Run { setup, workers, event_loop, .. }, shards, nodes } = tick;
-    let (Some(events), [worker], [servers]) = (event_loop, &mut workers[..], &mut *shards.servers)
+/// Handles what happens to requests before the next control step and before `until_ns`, from when on other fleets may have anything to
+/// tell. What this one tells them may come back after a delay.
+pub fn run(tick: &mut Tick<'_>, until_ns: Nanos) {
+    if tick.run.setup.needs_general_loop {
+        work(tick, until_ns);
+    } else {
+        work_plain(tick);
+    }
+}
+
+/// The earliest of the moments of load balancers, and whose it is.
+#[inline]
+fn first(moments_ns: impl Iterator<Item = Nanos>) -> (Nanos, u32) {
+    moments_ns
+        .zip(0..)
+        .fold((Nanos::MAX, 0), |first, own| if own.0 < first.0 { own } else { first })
+}
+
+fn work(tick: &mut Tick<'_>, mut until_ns: Nanos) {
+    let Tick { run: Run { setup, clock, workers, cookies, event_loop, .. }, shards, nodes } = tick;
+    let (Some(events), [worker], [servers], [responses]) =
+        (event_loop, &mut workers[..], &mut *shards.servers, &mut *shards.responses)
     else {
         return;
     };
-    while let Some(sent) = events.sent.pop_front_if(|sent| sent.at_server_ns < end_ns) {
-        events.serve(setup, servers, &sent);
-    }
+    let (setup, ticks, mut nodes) = (&*setup, setup.ticks, nodes.aligned());
+    until_ns = until_ns.min(clock.next_ns());
     loop {
-        let next = nodes.traffic.iter().map(Traffic::next_ns).enumerate();
-        let Some((id, at_ns)) = next.min_by_key(|&(_, at_ns)| at_ns) else { return };
-        events.hear(setup, nodes, worker, at_ns.min(end_ns - 1));
-        if at_ns >= end_ns {
+        let end_ns = ticks.start_ns(events.next_tick);
+        let start_ns = end_ns.wrapping_sub(ticks.tick_ns);
+        let at =
+            |offset_ns: Option<u32>| offset_ns.map_or(Nanos::MAX, |ns| start_ns + Nanos::from(ns));
+        let answer = |responses: &mut Responses| {
+            at(responses.first().map(|first| first.moment.offset_ns(&ticks)))
+        };
+        let mut limit_ns = until_ns.min(end_ns);
+        let (mut due_ns, mut answer_ns) = (at(servers.next_offset_ns()), answer(responses));
+        let next_ns = loop {
+            let outbox = &mut worker.outbox.by_shard[0];
+            let sent_ns = at(outbox.first(Dispatch::precedes).map(|sent| sent.offset_ns));
+            let call = events.calls.front();
+            let own_ns = call.map_or(events.own.0, |(call, _)| call.at_ns.min(events.own.0));
+            let (server_ns, at_ns) = (sent_ns.min(due_ns), answer_ns.min(own_ns));
+            if server_ns < limit_ns && server_ns < at_ns.saturating_add(events.lead_ns) {
+                // Events at servers come before arrivals of the same moment.
+                let has_events = if sent_ns < due_ns {
+                    servers.receive(setup, start_ns, &outbox.take_first(), responses)
+                } else {
+                    servers.act(setup, start_ns, responses);
+                    true
+                };
+                answer_ns = answer(responses);
+                if !has_events {
+                    continue;
+                }
+                due_ns = at(servers.next_offset_ns());
+                if servers.has_breakdowns() {
+                    until_ns = until_ns.min(clock.call_control(server_ns));
+                }
+                if servers.calls().is_some_and(|calls| !calls.is_empty()) {
+                    until_ns = until_ns.min(server_ns + events.delay_ns);
+                }
+            } else if at_ns < limit_ns {
+                let (id, event) = if at_ns == answer_ns {
+                    let response = responses.take_first();
+                    answer_ns = answer(responses);
+                    (response.node, NodeEvent::Answer(response))
+                } else {
+                    events.take_own(at_ns)
+                };
+                events.freshness.renew(setup, at_ns);
+                let (freshness, links) = (&events.freshness, &clock.links);
+                let shared = Shared {
+                    setup,
+                    start_ns,
+                    freshness,
+                    links,
+                    cookies,
+                    responses: std::slice::from_ref(responses),
+                };
+                let node = (id, nodes.one(id as usize));
+                if single::handle(&shared, node, worker, (at_ns, event)) {
+                    until_ns = until_ns.min(clock.call_control(at_ns));
+                }
+                if matches!(event, NodeEvent::Own) {
+                    events.own = first(nodes.wake.iter().map(|wake| wake.requests_ns));
+                } else {
+                    events.wake(nodes.wake[id as usize].requests_ns, id);
+                }
+                if !worker.ended.is_empty() {
+                    until_ns = until_ns.min(at_ns + events.delay_ns);
+                }
+            } else {
+                break server_ns.min(at_ns);
+            }
+            limit_ns = limit_ns.min(until_ns);
+        };
+        if end_ns >= until_ns {
+            events.next_ns = next_ns.min(end_ns).min(clock.next_ns());
             return;
         }
-        match events.send(setup, id, nodes) {
-            Some(sent) if sent.at_server_ns < end_ns => events.serve(setup, servers, &sent),
+        worker.outbox.by_shard[0].open(events.next_tick);
+        servers.open(events.next_tick);
+        responses.open_for_single(events.next_tick);
+        events.next_tick += 1;
+    }
+}
+
+/// Every request ends with its first response, and attempts arrive in the order in which they are sent at servers that know at once when
+/// they will answer. So only load balancers have events.
+fn work_plain(tick: &mut Tick<'_>) {
+    let Tick { run: Run { setup, clock, workers, cookies, event_loop, .. }, shards, nodes } = tick;
+    let (Some(events), [worker], [servers], [responses]) =
+        (event_loop, &mut workers[..], &mut *shards.servers, &mut *shards.responses)
+    else {
+        return;
+    };
+    let (setup, until_ns, links, nodes) =
+        (&*setup, clock.next_ns(), &clock.links, &mut nodes.aligned());
+    while let Some((at_ns, sent)) = events.sent.pop_front_if(|(at_ns, _)| *at_ns < until_ns) {
+        servers.receive_plain(setup, at_ns, &sent, responses);
+    }
+    let mut end_ns = setup.ticks.start_ns(events.next_tick);
+    loop {
+        let (at_ns, id) = first(nodes.traffic.iter().map(Traffic::next_ns));
+        let heard_ns = at_ns.min(until_ns - 1);
+        loop {
+            let start_ns = end_ns.wrapping_sub(setup.ticks.tick_ns);
+            let shared = Shared {
+                setup,
+                start_ns,
+                freshness: &events.freshness,
+                links,
+                cookies,
+                responses: &[],
+            };
+            while let Some(first) = responses.first()
+                && start_ns + Nanos::from(first.moment.offset_ns(&setup.ticks)) <= heard_ns
+            {
+                single::hear_plain(&shared, nodes, worker, &responses.take_first());
+            }
+            if heard_ns < end_ns {
+                break;
+            }
+            responses.open_for_single(events.next_tick);
+            events.next_tick += 1;
+            end_ns += setup.ticks.tick_ns;
+        }
+        if at_ns >= until_ns {
+            return;
+        }
+        events.freshness.renew(setup, at_ns);
+        let shared = Shared {
+            setup,
+            start_ns: 0,
+            freshness: &events.freshness,
+            links,
+            cookies,
+            responses: &[],
+        };
+        match single::send_plain(&shared, nodes, worker, id) {
+            Some((at_ns, sent)) if at_ns < until_ns => {
+                servers.receive_plain(setup, at_ns, &sent, responses)
+            }
             sent => events.sent.extend(sent),
         }
     }

@@ -15,8 +15,8 @@ pub fn run(tick: &mut Tick<'_>) {
     if roster.out.is_empty() {
         return;
     }
-    roster.settle(clock.now_ns(setup));
-    let end_ns = clock.now_ns(setup) + setup.ticks.tick_ns;
+    roster.settle(clock.now_ns());
+    let end_ns = clock.now_ns() + setup.ticks.tick_ns;
     let mut astray: Vec<(u32, Arrival)> = Vec::new();
     let mut arrivals = Vec::new();
     for &node in &roster.out {
@@ -73,8 +73,7 @@ fn place_clients(setup: &Setup, end_ns: Nanos, roster: &mut NodeStatuses, nodes:
 
 fn miss(setup: &Setup, meters: &mut NodeCounters, at_ns: Nanos, place: Destination) -> Outcome {
     let outcome = if place == Destination::Lost { Outcome::Lost } else { Outcome::Rejected };
-    let measured = setup.window().contains(&at_ns);
-    meters.counts[usize::from(measured)].arrived += 1;
-    meters.end(measured, outcome);
+    meters.arrive(setup, at_ns);
+    meters.end(setup.window().contains(&at_ns), outcome);
     outcome
 }

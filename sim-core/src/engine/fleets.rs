@@ -3,18 +3,17 @@
 //! Each fleet has a world of its own, and all have the same ticks. In a tick they take turns from the front to the back. So a
 //! call reaches its load balancer at once, as if that were a part of the caller: a library, a sidecar, a proxy that is both. Its
 //! answer takes a hop, which is no shorter than a tick, and so does the news that a caller has gone: both are there for a later tick.
+//! With event loops, the fleet with the earliest event has its turn, until another one may have anything to tell.
 
 use bevy_ecs::prelude::*;
 use bevy_ecs::system::SystemState;
 
-use super::clock::Clock;
-use super::simulation::{Options, RunError, world};
+use super::event_loop;
 use super::state::{NodeQuery, Nodes, Run, ShardQuery, Shards, Tick};
 use super::tick::{self, TICKS_A_CALL};
 use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
 use crate::config::Scenario;
-use crate::config::setup::Setup;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::node::traffic::Arrival;
@@ -34,10 +33,9 @@ pub struct Fleets {
 /// What fleets tell each other. Lists are by number of the fleet.
 struct Mail {
     hop_ns: Nanos,
-    /// The present tick.
-    now: u64,
-    /// Calls that a fleet gets.
-    calls: Vec<Vec<Call>>,
+    has_begun: bool,
+    /// Those of one fleet, while they are handed on.
+    calls: Vec<Call>,
     /// The fleet that calls it.
     callers: Vec<usize>,
     /// Its load balancer for each server that may call it.
@@ -47,38 +45,25 @@ struct Mail {
 }
 
 impl Fleets {
-    /// `None` if there is only one. `front`: its scenario and its world.
-    pub fn new(
-        (scenario, front): (&Scenario, &mut World),
-        replication: u32,
-        options: &Options,
-    ) -> Result<Option<Self>, RunError> {
-        if scenario.behind.is_empty() {
-            return Ok(None);
-        }
-        let mut behind: Vec<World> = Vec::new();
-        let mut nodes = vec![Vec::new()];
-        for (place, fleet) in scenario.behind.iter().enumerate() {
-            let called = scenario.to_run(place);
-            let calling = fleet.caller.checked_sub(1).map_or(&*front, |place| &behind[place]);
-            let calling = &calling.resource::<Run>().setup;
-            let setup = Setup::new(&called, 0, replication).called_by(calling);
-            nodes.push(nodes_of_callers(setup.nodes, setup.zones.as_ref(), calling));
-            let Options { threads, events, always_parallel, frame_ns, .. } = *options;
-            let options =
-                Options { threads, events, always_parallel, frame_ns, ..Options::default() };
-            behind.push(world(&called, setup, options)?);
-        }
+    pub fn new(scenario: &Scenario, front: &mut World, mut behind: Vec<World>) -> Self {
+        let callers = scenario.behind.iter().map(|fleet| fleet.caller);
+        let callers: Vec<usize> = std::iter::once(0).chain(callers).collect();
+        let worlds = std::iter::once(&*front).chain(&behind);
+        let setups: Vec<_> = worlds.map(|world| &world.resource::<Run>().setup).collect();
+        let nodes = setups.iter().zip(&callers).map(|(setup, &caller)| {
+            nodes_of_callers(setup.nodes, setup.zones.as_ref(), setups[caller])
+        });
+        let nodes = nodes.collect();
         let states = std::iter::once(front).chain(&mut behind).map(SystemState::new).collect();
         let mail = Mail {
             hop_ns: scenario.hop_ns(),
-            now: 0,
-            calls: vec![Vec::new(); nodes.len()],
-            callers: std::iter::once(0).chain(scenario.behind.iter().map(|b| b.caller)).collect(),
+            has_begun: false,
+            calls: Vec::new(),
+            callers,
             nodes,
             called: scenario.called_by_group(),
         };
-        Ok(Some(Self { behind, states, mail }))
+        Self { behind, states, mail }
     }
 
     /// Simulates some ticks, or until the run has ended.
@@ -94,6 +79,9 @@ impl Fleets {
             nodes: Nodes::bind(nodes).expect("there are load balancers"),
         });
         let mut fleets: Vec<Tick<'_>> = fleets.collect();
+        if !std::mem::replace(&mut self.mail.has_begun, true) {
+            (0..fleets.len()).for_each(|number| self.mail.begin_tick(number, &mut fleets));
+        }
         for _ in 0..TICKS_A_CALL {
             self.mail.step(&mut fleets);
             if fleets[0].run.clock.finished || fleets[0].run.clock.parallel {
@@ -112,85 +100,115 @@ impl Fleets {
     }
 }
 
-/// The next tick of a fleet that has handled its present one.
-fn next(fleet: &Tick<'_>) -> u64 {
-    fleet.run.clock.next_tick(&fleet.run.setup)
+/// When anything next happens in a fleet [ns].
+fn next_ns(fleet: &Tick<'_>) -> Nanos {
+    fleet.run.event_loop.as_ref().map_or_else(|| fleet.run.clock.next_ns(), |events| events.next_ns)
 }
 
-fn wake(clock: &mut Clock, tick: u64) {
-    clock.next_request = clock.next_request.min(tick);
+/// Another fleet makes something happen at this moment.
+fn wake(Run { setup, clock, event_loop, .. }: &mut Run, at_ns: Nanos) {
+    match event_loop {
+        Some(events) => events.next_ns = events.next_ns.min(at_ns),
+        None => clock.next_request = clock.next_request.min(setup.ticks.tick_of(at_ns)),
+    }
 }
 
 impl Mail {
-    /// Simulates a tick of each fleet in which anything happens, and moves to the next one.
+    /// Simulates the next tick of each fleet in which anything happens then; with event loops, up to the next control step.
     fn step(&mut self, fleets: &mut [Tick<'_>]) {
-        for number in 0..fleets.len() {
-            let fleet = &mut fleets[number];
-            self.deliver(number, fleet);
-            if self.now > 0 {
-                if next(fleet) > self.now {
-                    continue;
+        let now_ns = loop {
+            let (mut number, mut now_ns) = (0, Nanos::MAX);
+            // Those in front may call at once, and those behind answer after a hop.
+            let mut until_ns = Nanos::MAX;
+            for (other, other_ns) in fleets.iter().map(next_ns).enumerate() {
+                if other_ns < now_ns {
+                    (number, until_ns, now_ns) = (other, now_ns, other_ns);
+                } else {
+                    until_ns = until_ns.min(other_ns.saturating_add(self.hop_ns));
                 }
-                tick::close(fleet);
-                if number == 0 && fleet.run.clock.finished {
+            }
+            if now_ns == fleets[number].run.clock.next_ns() {
+                break now_ns;
+            }
+            event_loop::run(&mut fleets[number], until_ns);
+            self.tell(number, fleets);
+        };
+        for number in 0..fleets.len() {
+            if fleets[number].run.clock.next_ns() == now_ns {
+                tick::close(&mut fleets[number]);
+                if fleets[0].run.clock.finished {
                     return;
                 }
+                self.begin_tick(number, fleets);
             }
-            tick::handle(fleet);
-            self.collect(number, fleet);
-            self.answer(number, fleets);
-        }
-        self.now = fleets.iter().map(next).min().expect("there is a fleet");
-    }
-
-    /// Hands the calls of this tick to the load balancers of a fleet.
-    fn deliver(&mut self, number: usize, fleet: &mut Tick<'_>) {
-        let Tick { run: Run { setup, clock, .. }, nodes, .. } = fleet;
-        let calls = &mut self.calls[number];
-        calls.sort_unstable();
-        for Call { at_ns, caller, demand } in calls.drain(..) {
-            let node = self.nodes[number][caller.number as usize] as usize;
-            if let Some(demand) = demand {
-                let key = setup.key_of_call(demand);
-                let arrival = Arrival { at_ns, demand, key, session: caller };
-                nodes.traffic[node].hand(node as u32, arrival);
-                nodes.wake[node].requests_ns = 0;
-                wake(clock, self.now);
-                continue;
-            }
-            let at_ns = at_ns + self.hop_ns;
-            let (number, slot) = (caller.earlier, caller.number);
-            let timer = Timer { at_ns, kind: TimerKind::HangUp, number, slot };
-            // After a crash of its load balancer, another one may have the call.
-            let is_there = setup.plan.nodes.is_empty();
-            for place in if is_there { node..node + 1 } else { 0..nodes.len() } {
-                nodes.in_flight[place].timers.set(timer);
-                nodes.wake[place].requests_ns = 0;
-            }
-            wake(clock, setup.ticks.tick_of(at_ns));
         }
     }
 
-    /// Takes the calls that the servers of a fleet have made in this tick.
-    fn collect(&mut self, number: usize, fleet: &mut Tick<'_>) {
+    /// With an event loop only the control phases: others must hear of them first.
+    fn begin_tick(&mut self, number: usize, fleets: &mut [Tick<'_>]) {
+        tick::handle(&mut fleets[number], 0);
+        self.tell(number, fleets);
+    }
+
+    /// Hands on the calls that the servers of a fleet have made, and tells its callers which of theirs have ended.
+    #[inline]
+    fn tell(&mut self, number: usize, fleets: &mut [Tick<'_>]) {
+        let (before, rest) = fleets.split_at_mut(number);
+        let [fleet, after @ ..] = rest else { return };
         for calls in fleet.shards.servers.iter_mut().filter_map(Servers::calls) {
-            for call in calls.drain(..) {
+            if self.calls.is_empty() {
+                std::mem::swap(&mut self.calls, calls);
+            } else {
+                self.calls.append(calls);
+            }
+        }
+        if !self.calls.is_empty() {
+            self.calls.sort_unstable();
+            for call in &self.calls {
                 let group = fleet.run.setup.group_of(ServerId(call.caller.number));
-                self.calls[self.called[number][group]].push(call);
+                let called = self.called[number][group];
+                let node = self.nodes[called][call.caller.number as usize];
+                self.deliver(call, node, &mut after[called - number - 1]);
+            }
+            self.calls.clear();
+        }
+        let Some(caller) = before.get_mut(self.callers[number]) else { return };
+        for worker in &mut fleet.run.workers {
+            while let Some((at_ns, session, outcome)) = worker.ended.pop() {
+                let shard = Servers::shard_of(caller.shards.servers, session.number);
+                let at_ns = at_ns + self.hop_ns;
+                caller.shards.servers[shard].end_call(&caller.run.setup, at_ns, session, outcome);
+                wake(caller.run, at_ns);
             }
         }
     }
 
-    /// Tells the callers of a fleet which calls have ended in this tick.
-    fn answer(&self, number: usize, fleets: &mut [Tick<'_>]) {
-        let (before, fleets) = fleets.split_at_mut(number);
-        let Some(caller) = before.get_mut(self.callers[number]) else { return };
-        let Run { setup, clock, .. } = &mut *caller.run;
-        let workers = fleets[0].run.workers.iter_mut();
-        for (at_ns, session, outcome) in workers.flat_map(|worker| worker.ended.drain(..)) {
-            let shard = Servers::shard_of(caller.shards.servers, session.number);
-            let shard = &mut caller.shards.servers[shard];
-            wake(clock, shard.end_call(setup, at_ns + self.hop_ns, session, outcome));
+    /// Hands a call to a load balancer of a fleet.
+    fn deliver(&self, &Call { at_ns, caller, demand }: &Call, node: u32, fleet: &mut Tick<'_>) {
+        let Tick { run, nodes, .. } = fleet;
+        if let Some(demand) = demand {
+            let key = run.setup.key_of_call(demand);
+            let arrival = Arrival { at_ns, demand, key, session: caller };
+            if let Some(events) = &mut run.event_loop {
+                events.hand(node, arrival);
+            } else {
+                nodes.traffic[node as usize].hand(node, arrival);
+                nodes.wake[node as usize].requests_ns = 0;
+            }
+            return wake(run, at_ns);
         }
+        let at_ns = at_ns + self.hop_ns;
+        let timer =
+            Timer { at_ns, kind: TimerKind::HangUp, number: caller.earlier, slot: caller.number };
+        // After a crash of its load balancer, another one may have the call.
+        for node in
+            if run.setup.plan.nodes.is_empty() { node..node + 1 } else { 0..run.setup.nodes }
+        {
+            nodes.in_flight[node as usize].timers.set(timer);
+            let wake = &mut nodes.wake[node as usize];
+            wake.requests_ns = wake.requests_ns.min(at_ns);
+            run.event_loop.iter_mut().for_each(|events| events.wake(at_ns, node));
+        }
+        wake(run, at_ns);
     }
 }

@@ -10,8 +10,10 @@ use crate::server::Servers;
 pub fn run(tick: &mut Tick<'_>, quantum: u64) -> u64 {
     let Run { setup, clock, truth, workers, .. } = &mut *tick.run;
     truth.advance(setup, quantum);
-    let broken = tick.shards.servers.iter_mut().flat_map(Servers::take_breakdowns);
-    truth.break_down(broken.collect(), quantum);
+    if tick.shards.servers.iter().any(Servers::has_breakdowns) {
+        let broken = tick.shards.servers.iter_mut().flat_map(Servers::take_breakdowns);
+        truth.break_down(broken.collect(), quantum);
+    }
     let now = Now { setup, truth, links: &clock.links, quantum };
     tick.nodes.for_workers(0, clock.tasks(workers), &|_, nodes, worker| {
         for place in 0..nodes.len() {

@@ -13,11 +13,13 @@ use crate::server::heartbeats::{Heartbeats, arrival_quantum, next_due_ns, quantu
 pub fn run(tick: &mut Tick<'_>, quantum: u64) -> u64 {
     let Run { setup, clock, .. } = &*tick.run;
     tick.shards.for_each(clock.parallel, &|_, shard| beat(setup, quantum, shard));
-    let next =
-        tick.shards.heartbeats.iter().flat_map(|Heartbeats { due, to_all, to_one, .. }| {
-            [due.next_due(), to_all.pending.next_due(), to_one.pending.next_due()]
-        });
-    next.flatten().min().unwrap_or(u64::MAX)
+    let next = tick.shards.heartbeats.iter().map(|Heartbeats { due, to_all, to_one, .. }| {
+        let first = |due: Option<u64>| due.unwrap_or(u64::MAX);
+        first(due.next_due())
+            .min(first(to_all.pending.next_due()))
+            .min(first(to_one.pending.next_due()))
+    });
+    next.fold(u64::MAX, u64::min)
 }
 
 fn beat(setup: &Setup, quantum: u64, shard: Shard<'_>) {
@@ -32,9 +34,9 @@ fn beat(setup: &Setup, quantum: u64, shard: Shard<'_>) {
     let is_broadcast = setup.is_broadcast() && !has_signals;
     let delay_ns = setup.server_node.constant_ns().filter(|_| is_broadcast);
     let common_arrival = delay_ns.map(|delay_ns| arrival_quantum(setup, quantum, delay_ns));
-    let mut taken = Vec::new();
-    due.take(quantum, &mut taken);
-    for (server, due_ns) in taken {
+    due.open(quantum);
+    for place in 0..due.present().len() {
+        let (server, due_ns) = due.present()[place];
         let id = ServerId(servers.first + server);
         let stream = &mut streams[server as usize];
         let snapshot = servers.snapshot(setup, server, now_ns);

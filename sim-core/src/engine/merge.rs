@@ -16,7 +16,7 @@ use crate::server::heartbeats::Heartbeats;
 pub fn run(tick: &mut Tick<'_>, quantum: u64) -> u64 {
     let Run { setup, clock, roster, .. } = &*tick.run;
     let reports = &*tick.shards.heartbeats;
-    let oldest_live = clock.freshness.oldest_live(clock.now_ns(setup));
+    let oldest_live = clock.freshness.oldest_live(clock.now_ns());
     let is_silent = |shard: &Heartbeats| shard.to_all.due.is_empty() && shard.to_one.due.is_empty();
     let is_silent = reports.iter().all(is_silent);
     let announced = name_service::announced(setup, quantum);

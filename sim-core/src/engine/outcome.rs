@@ -125,7 +125,7 @@ pub fn sent_requests<'a>(
             all.extend(responses.pending().map(|response| (response.node, response.request)));
         }
         all.extend(workers.iter().flat_map(|worker| worker.outbox.pending()).map(name));
-        all.extend(event_loop.into_iter().flat_map(EventLoop::requests));
+        all.extend(event_loop.iter().flat_map(|events| &events.sent).map(|(_, sent)| name(sent)));
         all.sort_unstable();
     }
     all
@@ -135,7 +135,7 @@ pub fn collect(world: &mut World) -> RunResult {
     let run = world.remove_resource::<Run>().expect("a run is collected once");
     let Run { setup, clock, mut truth, workers, mut observations, event_loop, .. } = run;
     let result = &mut observations.result;
-    result.end_ns = clock.now_ns(&setup);
+    result.end_ns = clock.now_ns();
     let mut on_their_way = event_loop.as_ref().map_or(0, |events| events.sent.len() as u64);
     let mut connections = vec![0; if setup.subset.is_some() { setup.servers as usize } else { 0 }];
     let quantum = result.end_ns / setup.ticks.quantum_ns;

@@ -27,7 +27,7 @@ fn sample(tick: &mut Tick<'_>, quantum: u64) {
         shards,
     } = tick;
     let (setup, nodes, servers) = (&*setup, &*nodes, &mut *shards.servers);
-    let now_ns = clock.now_ns(setup);
+    let now_ns = clock.now_ns();
     let is_due = |every: u64| quantum > 0 && quantum.is_multiple_of(every);
     // The last interval ends with the window, and may be shorter.
     let ends =

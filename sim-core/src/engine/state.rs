@@ -58,13 +58,24 @@ macro_rules! components {
                 $one { $($column: &mut self.$column[i],)+ }
             }
 
+            /// The same. The compiler then knows that all columns are equally long, and checks one index for all.
+            #[inline(always)]
+            pub fn aligned(&mut self) -> $all<'_> {
+                let len = self.len();
+                $all { $($column: &mut self.$column[..len],)+ }
+            }
+
             fn split_at(&mut self, count: usize) -> ($all<'_>, $all<'_>) {
                 $(let $column = self.$column.split_at_mut(count);)+
                 ($all { $($column: $column.0,)+ }, $all { $($column: $column.1,)+ })
             }
 
             pub fn for_each(&mut self, parallel: bool, work: &(impl Fn(usize, $one<'_>) + Sync)) {
-                let mut tasks = vec![(); if parallel { self.len() } else { 1 }];
+                if !parallel {
+                    let mut all = self.aligned();
+                    return (0..all.len()).for_each(|i| work(i, all.one(i)));
+                }
+                let mut tasks = vec![(); self.len()];
                 self.for_workers(0, &mut tasks, &|first, all, ()| {
                     (0..all.len()).for_each(|i| work(first + i, all.one(i)));
                 });

@@ -79,6 +79,12 @@ impl Dispatch {
         }
     }
 
+    #[inline]
+    pub fn precedes(&self, other: &Self) -> bool {
+        let order = |sent: &Self| (sent.offset_ns, sent.node, sent.attempt);
+        order(self).cmp(&order(other)).then_with(|| self.message().cmp(&other.message())).is_lt()
+    }
+
     pub const fn is_attempt(&self) -> bool {
         self.request < CHECK
     }
@@ -146,6 +152,11 @@ impl ArrivalOrder {
     #[inline]
     pub const fn offset_ns(self, ticks: &Ticks) -> u32 {
         self.0 >> ticks.offset_shift
+    }
+
+    #[inline]
+    pub const fn is_ok(self) -> bool {
+        self.0.is_multiple_of(8)
     }
 
     #[inline]
@@ -234,7 +245,9 @@ impl<T: Copy + Default> Mailbox<T> {
     /// Starts a tick: what is pushed from now on arrives later.
     pub fn open<K: Ord>(&mut self, tick: u64, order: impl Fn(&T) -> K) {
         self.receive(tick);
-        self.due.sort_unstable_by_key(order);
+        if self.due.len() > 1 {
+            self.due.sort_unstable_by_key(order);
+        }
     }
 
     /// The same in no order.
@@ -269,6 +282,9 @@ impl ServiceTimes {
 
     fn of(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
         let Self { mail, sorted } = self;
+        if let Some(found) = mail.pending.present().iter().find(|own| own.0 == (node, attempt)) {
+            return Some(found.1);
+        }
         let sorted = sorted.get_or_init(|| {
             let mut due = mail.due.clone();
             due.sort_unstable();
@@ -349,6 +365,25 @@ impl Responses {
             mail.receive(tick);
             sorted.take();
         }
+    }
+
+    /// The same for somebody who takes responses one by one.
+    #[inline]
+    pub fn open_for_single(&mut self, tick: u64) {
+        self.answers.pending.open(tick);
+        self.services.iter_mut().for_each(|services| services.mail.pending.open(tick));
+    }
+
+    /// The next response of that tick.
+    #[inline]
+    pub fn first(&mut self) -> Option<&Response> {
+        let order = |own: &Response| u64::from(own.moment.0) << 32 | u64::from(own.attempt);
+        self.answers.pending.first(|a, b| order(a) < order(b))
+    }
+
+    #[inline]
+    pub fn take_first(&mut self) -> Response {
+        self.answers.pending.take_first()
     }
 
     /// Answers a message. `at_ns`: of the arrival.

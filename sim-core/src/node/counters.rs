@@ -45,6 +45,11 @@ impl NodeCounters {
     }
 
     #[inline]
+    pub fn arrive(&mut self, setup: &Setup, at_ns: Nanos) {
+        self.counts[usize::from(setup.window().contains(&at_ns))].arrived += 1;
+    }
+
+    #[inline]
     pub const fn end(&mut self, measured: bool, outcome: Outcome) {
         self.counts[measured as usize].by_outcome[outcome as usize] += 1;
     }

@@ -48,6 +48,9 @@ fn reports(setup: &Setup, planned: &Planned<Change>) -> Vec<Report> {
 /// What is told in this quantum, the newest first.
 pub fn announced(setup: &Setup, quantum: u64) -> Vec<Report> {
     let (changes, delay) = told(setup);
+    if changes.is_empty() {
+        return Vec::new();
+    }
     let until = |quantum| changes.partition_point(|planned| planned.quantum + delay < quantum);
     let told = changes[until(quantum)..until(quantum + 1)].iter().rev();
     told.flat_map(|planned| reports(setup, planned)).collect()

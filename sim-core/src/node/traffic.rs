@@ -96,7 +96,7 @@ impl Traffic {
             }
         }
         while self.next_ns < end_ns {
-            let arrival = self.take();
+            let arrival = self.take_with_details();
             out.push(arrival);
         }
         if !self.handed.is_empty() {
@@ -117,8 +117,17 @@ impl Traffic {
         out.extend(handed.drain(..).map(|(_, arrival)| arrival));
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
+    #[inline(always)]
     pub fn take(&mut self) -> Arrival {
+        if let (Some(process), None, None) = (&mut self.process, &self.keys, &self.sessions) {
+            let at_ns = std::mem::replace(&mut self.next_ns, process.next_ns());
+            return Arrival { at_ns, demand: self.demand.next_u64(), ..Arrival::default() };
+        }
+        self.take_with_details()
+    }
+
+    fn take_with_details(&mut self) -> Arrival {
         let bits = self.demand.next_u64();
         let drawn = self.keys.as_mut().map_or(0, |(keys, stream)| keys.draw(stream));
         let mut arrival =

@@ -64,7 +64,8 @@ impl Policy for LeastConnections {
         let Self { config, weights, ranking, changed, .. } = self;
         ranking.choose(candidates, config.capacity_gate, stream, |server, state| {
             let weight = weights[server as usize] * candidates.weight_share(server);
-            let key = (256.0 * (f64::from(state.own) + 1.0) / weight).floor();
+            // `floor` would be a call.
+            let key = (256.0 * (f64::from(state.own) + 1.0) / weight) as i64 as f64;
             (if state.own == 0 { 0.0 } else { key }, changed[server as usize])
         })
     }

@@ -227,7 +227,7 @@ fn any(result: &RunResult, shows: fn(&NodeResult) -> bool) -> bool {
 const OCCURRENCES: &[Occurrence] = &[
     ("simple request loop", 10, |s, _| !s.needs_general_loop),
     ("general request loop", 30, |s, _| s.needs_general_loop),
-    ("first-in first-out servers", 30, |s, _| !s.needs_events),
+    ("first-in first-out servers", 30, |s, _| !s.all_need_events),
     ("servers in the order of heartbeats", 10, |s, _| s.is_by_phase()),
     ("queue at a server", 30, |_, r| r.waited > 0),
     ("full", 30, |_, r| r.servers.iter().any(|server| server.full > 0)),

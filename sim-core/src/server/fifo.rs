@@ -182,7 +182,7 @@ impl Server {
 
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
-    fn serve(&mut self, shift: &mut Shift<'_>, dispatch: &Dispatch) {
+    pub(super) fn serve(&mut self, shift: &mut Shift<'_>, dispatch: &Dispatch) {
         let Dispatch { offset_ns, server, node, attempt, demand, .. } = *dispatch;
         let at_ns = shift.start_ns + Nanos::from(offset_ns);
         if let Message::Check(delay_ns) = dispatch.message() {
@@ -222,7 +222,7 @@ impl Server {
     /// window [ns].
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
-    pub(super) fn admit(
+    fn admit(
         &mut self,
         setup: &Setup,
         meters: &mut Meters,

@@ -86,8 +86,8 @@ pub struct Setup {
     pub has_affinity: bool,
     /// See [`Scenario::needs_general_loop`].
     pub needs_general_loop: bool,
-    /// See [`Scenario::needs_events`].
-    pub needs_events: bool,
+    /// See [`Scenario::all_need_events`].
+    pub all_need_events: bool,
     pub plan: Plan,
     pub callers: Option<Callers>,
 }
@@ -291,7 +291,7 @@ impl Setup {
                 || scenario.workload.tokens.is_some()
                 || scenario.policies[policy].needs().prompts,
             needs_general_loop: scenario.needs_general_loop(&scenario.policies[policy]),
-            needs_events: scenario.needs_events(&scenario.policies[policy]),
+            all_need_events: scenario.all_need_events(&scenario.policies[policy]),
             plan,
             heartbeats_per_request: heartbeats_per_request(scenario),
             callers: None,
@@ -301,14 +301,17 @@ impl Setup {
     /// The same where the servers of another fleet are the clients.
     #[must_use]
     pub fn called_by(self, other: &Self) -> Self {
-        let crashes = |group: &GroupSetup| {
-            group.conduct.as_ref().is_some_and(|c| c.crash.is_some() || c.liveness.is_some())
-        };
         let hang_up = other.workload.attempts.can_cancel()
             || !other.plan.servers.is_empty()
-            || other.groups.iter().any(crashes);
+            || other.can_break_down();
         let callers = Some(Callers { count: other.servers, hang_up });
         Self { callers, needs_general_loop: true, ..self }
+    }
+
+    /// Whether servers may crash of their load.
+    pub fn can_break_down(&self) -> bool {
+        let mut conducts = self.groups.iter().filter_map(|group| group.conduct.as_ref());
+        conducts.any(|conduct| conduct.crash.is_some() || conduct.liveness.is_some())
     }
 
     /// Whether clients may use any load balancer. Otherwise each is a server that has its own.

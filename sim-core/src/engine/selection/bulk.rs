@@ -87,24 +87,57 @@ impl<P: Policy + ?Sized> NodeLoop<'_, P> {
                 self.hear(response);
                 due = rest;
             }
-            // Runs with keys or subsets use the general loop.
-            let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
-            let found = self.policy.choose(&candidates, &mut self.streams.policy);
-            self.check_choice(&candidates, found);
-            if let Some(server) = found.or_else(|| self.choose_fallback(at_ns)) {
-                *chosen = server.0;
-                self.note_sent(at_ns, server);
-            } else {
-                *chosen = NOBODY;
-                self.meters.end(self.is_measured(at_ns), Outcome::Rejected);
-            }
+            *chosen = self.choose_once(at_ns).map_or(NOBODY, |server| server.0);
         }
         for response in due {
             self.hear(response);
         }
     }
 
-    #[inline]
+    /// The server of a request, which ends here if there is none.
+    #[inline(always)]
+    fn choose_once(&mut self, at_ns: Nanos) -> Option<ServerId> {
+        // Runs with keys or subsets use the general loop.
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
+        let found = self.policy.choose(&candidates, &mut self.streams.policy);
+        self.check_choice(&candidates, found);
+        let found = found.or_else(|| self.choose_fallback(at_ns));
+        match found {
+            Some(server) => self.note_sent(at_ns, server),
+            None => self.meters.end(self.is_measured(at_ns), Outcome::Rejected),
+        }
+        found
+    }
+
+    /// What the three loops do with one request, but for sending its attempt. Returns when that arrives [ns].
+    #[inline(always)]
+    pub(super) fn take_plain_arrival(&mut self, arrival: Arrival) -> Option<(Nanos, Dispatch)> {
+        let Arrival { at_ns, demand, .. } = arrival;
+        let (node, server) = (self.id, self.choose_once(at_ns)?.0);
+        self.count_sent(server);
+        let delay_ns = self.setup.to_server_ns(node, server, &mut self.streams.network);
+        let attempt = self.in_flight.next_number();
+        Some((
+            at_ns + delay_ns,
+            Dispatch { offset_ns: 0, server, node, attempt, request: at_ns, demand },
+        ))
+    }
+
+    /// The same for a response.
+    #[inline(always)]
+    pub(super) fn take_plain_answer(&mut self, response: &Response) {
+        let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));
+        let (latency_ns, is_measured) =
+            (at_ns - response.request, self.is_measured(response.request));
+        if response.moment.is_ok() {
+            self.meters.end_after(latency_ns, is_measured, Outcome::Ok, self.worker);
+        } else if let Some(kind) = FailureKind::of(response.moment.status()) {
+            self.meters.end(is_measured, kind.outcome());
+        }
+        self.hear(response);
+    }
+
+    #[inline(always)]
     fn hear(&mut self, response: &Response) {
         let (server, status) = (ServerId(response.server), response.moment.status());
         let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));

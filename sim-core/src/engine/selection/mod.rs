@@ -7,6 +7,8 @@
 mod bulk; // the fast loop
 mod general;
 mod giving_up;
+mod own; // timers, and clients in a closed loop
+pub mod single; // one event at a time
 mod waiting; // requests without a server
 
 use super::clock::Clock;
@@ -19,7 +21,6 @@ use crate::config::setup::Setup;
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::{Dispatch, Message, Response, Responses};
 use crate::model::session::Session;
-use crate::node::clients::Clients;
 use crate::node::counters::{NodeCounters, WorkerBuffers};
 use crate::node::health::HealthRules;
 use crate::node::partitions::Links;
@@ -30,22 +31,69 @@ use crate::node::traffic::Traffic;
 use crate::policy::view::{Candidates, Freshness, TOUCH_SERVERS, View};
 use crate::policy::{Policy, fallback, with_policy};
 
-/// See [`Wake`].
-fn next_own_ns(setup: &Setup, clock: &Clock, requests: &InFlight, traffic: &Traffic) -> Nanos {
-    let requests_ns = requests.timers.next_ns().min(requests.waiting.next_ns());
-    let own_ns = requests_ns.min(traffic.next_ns()).min(traffic.next_client_ns());
-    if requests.waiting.requests.is_empty() {
-        return own_ns;
+/// Puts a [`NodeLoop`] together. The policy is a part of the node that the caller has borrowed.
+macro_rules! node_loop {
+    ($shared:expr, $id:expr, $node:ident, $worker:expr, $policy:expr, $can_panic:expr) => {
+        NodeLoop {
+            policy: $policy,
+            setup: $shared.setup,
+            start_ns: $shared.start_ns,
+            freshness: if $can_panic && $node.health.panics {
+                &Freshness::ALL
+            } else {
+                $shared.freshness
+            },
+            links: $shared.links,
+            cookies: $shared.cookies,
+            responses: $shared.responses,
+            id: $id,
+            view: $node.view,
+            in_flight: $node.in_flight,
+            streams: $node.streams,
+            meters: $node.meters,
+            worker: $worker,
+            rules: $node.health,
+            traffic: $node.traffic,
+        }
+    };
+}
+use node_loop;
+
+/// What all nodes read in a tick.
+#[derive(Clone, Copy)]
+pub struct Shared<'a> {
+    pub setup: &'a Setup,
+    pub start_ns: Nanos,
+    pub freshness: &'a Freshness,
+    pub links: &'a Links,
+    pub cookies: &'a LastServers,
+    pub responses: &'a [Responses],
+}
+
+/// After a node has handled requests at `now_ns`: sets its [`Wake`], and returns whether the next control step has to deal with anything.
+#[inline(always)]
+fn rest(setup: &Setup, now_ns: Nanos, node: Node<'_>) -> bool {
+    let Node { wake, in_flight, traffic, health, .. } = node;
+    wake.requests_ns =
+        in_flight.timers.next_ns().min(traffic.next_ns()).min(traffic.next_client_ns());
+    if !in_flight.waiting.requests.is_empty() {
+        // They are tried on every boundary.
+        let boundary_ns = setup.ticks.round_up(now_ns + 1);
+        wake.requests_ns = wake.requests_ns.min(boundary_ns).min(in_flight.waiting.next_ns());
     }
-    // They are tried on every boundary.
-    let boundary = (clock.tick + 1).next_multiple_of(setup.ticks.per_quantum);
-    own_ns.min(setup.ticks.start_ns(boundary))
+    if health.has_news() {
+        wake.rules_quantum = 0;
+        return true;
+    }
+    in_flight.sessions.as_ref().is_some_and(|sessions| !sessions.answered.is_empty())
 }
 
 pub fn run(tick: &mut Tick<'_>) {
     let Run { setup, clock, workers, cookies, .. } = &mut *tick.run;
     let responses = &*tick.shards.responses;
-    let end_ns = clock.now_ns(setup) + setup.ticks.tick_ns;
+    let (start_ns, Clock { freshness, links, boundary, .. }) = (clock.now_ns(), &*clock);
+    let shared = Shared { setup, start_ns, freshness, links, cookies, responses };
+    let end_ns = start_ns + setup.ticks.tick_ns;
     // The servers have received what arrives in this tick.
     let wheels = workers.iter_mut().flat_map(|worker| &mut worker.outbox.by_shard);
     wheels.for_each(|wheel| wheel.clear(clock.tick));
@@ -55,18 +103,18 @@ pub fn run(tick: &mut Tick<'_>) {
     }
     tick.nodes.for_workers(0, clock.tasks(workers), &|first, nodes, worker| {
         let is_awake = |wake: &Wake| wake.requests_ns < end_ns;
-        let mut place = 0;
+        let (mut nodes, mut place) = (nodes.aligned(), 0);
         while let Some(idle) = nodes.wake[place..].iter().position(is_awake) {
             place += idle;
             let id = (first + place) as u32;
-            decide(setup, clock, cookies, id, nodes.one(place), worker, responses);
+            decide(&shared, boundary.is_some(), id, nodes.one(place), worker);
             place += 1;
         }
     });
     clock.events = workers.iter_mut().map(|worker| std::mem::take(&mut worker.events)).sum();
     clock.parallel = clock.events >= clock.parallel_from;
     if workers.iter_mut().any(|worker| std::mem::take(&mut worker.has_news)) {
-        clock.call_control(setup);
+        clock.call_control(start_ns);
     }
 }
 
@@ -80,17 +128,14 @@ pub fn next_due(tick: &Tick<'_>) -> u64 {
 }
 
 fn decide(
-    setup: &Setup,
-    clock: &Clock,
-    cookies: &LastServers,
+    shared: &Shared<'_>,
+    is_boundary: bool,
     id: u32,
     node: Node<'_>,
     worker: &mut WorkerBuffers,
-    responses: &[Responses],
 ) {
-    let start_ns = clock.now_ns(setup);
+    let Shared { setup, start_ns, responses, .. } = *shared;
     let end_ns = start_ns + setup.ticks.tick_ns;
-    let Node { wake, view, index, in_flight, traffic, streams, meters, health, .. } = node;
     let mut sorter = None;
     let due = if let [shard] = responses {
         shard.to_node(id)
@@ -102,54 +147,31 @@ fn decide(
     };
     let mut arrivals = std::mem::take(&mut worker.arrivals);
     arrivals.clear();
-    if !traffic.is_quiet_before(end_ns) {
-        traffic.take_before(end_ns, &mut arrivals);
+    if !node.traffic.is_quiet_before(end_ns) {
+        node.traffic.take_before(end_ns, &mut arrivals);
     }
     // The window starts and ends on boundaries, so never within a tick.
     let measured = setup.window().contains(&start_ns);
-    meters.counts[usize::from(measured)].arrived += arrivals.len() as u64;
+    node.meters.counts[usize::from(measured)].arrived += arrivals.len() as u64;
     worker.events += (arrivals.len() + due.len()) as u64;
-    if view.states.len() > TOUCH_SERVERS {
-        touch_ahead(view, due);
-        with_policy!(index, p => p.touch_ahead(view, &streams.policy, arrivals.len()));
-    }
-    let (rules, clients) = (&mut *health, traffic.clients.as_deref_mut());
-    let Clock { freshness, links, boundary, .. } = clock;
-    let freshness = if rules.panics { &Freshness::ALL } else { freshness };
-    macro_rules! node_loop {
-        ($policy:expr) => {
-            NodeLoop {
-                policy: $policy,
-                setup,
-                start_ns,
-                freshness,
-                links,
-                cookies,
-                responses,
-                id,
-                view,
-                in_flight,
-                streams,
-                meters,
-                worker,
-                rules,
-                clients,
-            }
-        };
+    if node.view.states.len() > TOUCH_SERVERS {
+        touch_ahead(node.view, due);
+        let (view, stream) = (&*node.view, &node.streams.policy);
+        with_policy!(&mut *node.index, p => p.touch_ahead(view, stream, arrivals.len()));
     }
     if setup.needs_general_loop {
-        node_loop!(&mut **index).work(due, &arrivals, boundary.is_some());
+        node_loop!(shared, id, node, worker, &mut **node.index, true).work(
+            due,
+            &arrivals,
+            is_boundary,
+        );
     } else {
-        with_policy!(index, policy => node_loop!(policy).work_in_bulk(due, &arrivals));
+        with_policy!(&mut *node.index, policy => {
+            node_loop!(shared, id, node, worker, policy, false).work_in_bulk(due, &arrivals);
+        });
     }
-    let has_news = health.has_news();
-    if has_news {
-        wake.rules_quantum = 0;
-    }
-    worker.has_news |= has_news
-        || in_flight.sessions.as_ref().is_some_and(|sessions| !sessions.answered.is_empty());
+    worker.has_news |= rest(setup, start_ns, node);
     worker.arrivals = arrivals;
-    wake.requests_ns = next_own_ns(setup, clock, in_flight, traffic);
     if let Some(sorter) = sorter {
         worker.sorter = sorter;
     }
@@ -177,7 +199,7 @@ struct NodeLoop<'a, P: ?Sized> {
     meters: &'a mut NodeCounters,
     worker: &'a mut WorkerBuffers,
     rules: &'a mut HealthRules,
-    clients: Option<&'a mut Clients>,
+    traffic: &'a mut Traffic,
 }
 
 impl<P: Policy + ?Sized> NodeLoop<'_, P> {
@@ -261,9 +283,10 @@ impl<P: Policy + ?Sized> NodeLoop<'_, P> {
     }
 
     /// For a request without an eligible server: the fallback server, if the scenario has one.
-    #[cold]
+    #[inline(always)]
     fn choose_fallback(&mut self, at_ns: Nanos) -> Option<ServerId> {
-        if self.setup.health.on_no_server != OnNoServer::LeastBad {
+        std::hint::cold_path();
+        if !matches!(self.setup.health.on_no_server, OnNoServer::LeastBad) {
             return None;
         }
         let candidates = Candidates::new(self.view, self.freshness, at_ns, None).within_pool();
@@ -280,9 +303,14 @@ impl<P: Policy + ?Sized> NodeLoop<'_, P> {
 
     #[inline(always)]
     fn send(&mut self, at_ns: Nanos, server: ServerId, request: u64, attempt: u32, demand: u64) {
-        self.meters.dispatched += 1;
-        self.meters.crossed += u64::from(self.setup.crosses(self.id, server.0));
+        self.count_sent(server.0);
         self.post(at_ns, server, attempt, Message::Attempt { request, demand });
+    }
+
+    #[inline(always)]
+    fn count_sent(&mut self, server: u32) {
+        self.meters.dispatched += 1;
+        self.meters.crossed += u64::from(self.setup.crosses(self.id, server));
     }
 
     /// Sends any message to a server.

@@ -30,6 +30,8 @@ pub struct RequestQueue {
     is_only_for_full: bool,
     /// Of requests that have waited for `timeout_ns`.
     pub outcome: Outcome,
+    /// The newest event of its load balancer in an event loop [ns].
+    pub event_ns: Nanos,
 }
 
 impl RequestQueue {
@@ -43,7 +45,14 @@ impl RequestQueue {
         let client_ns = setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX);
         let outcome = if client_ns <= queue_ns { Outcome::TimedOut } else { Outcome::Rejected };
         let timeout_ns = client_ns.min(queue_ns);
-        Self { requests: VecDeque::new(), limit, timeout_ns, is_only_for_full, outcome }
+        Self {
+            requests: VecDeque::new(),
+            limit,
+            timeout_ns,
+            is_only_for_full,
+            outcome,
+            event_ns: 0,
+        }
     }
 
     /// False if the queue is full, or takes only requests that wait for full servers. `has_servers`: some are in use.

@@ -116,6 +116,14 @@ impl Freshness {
         Self::new(&fleet.ticks, quantum * fleet.ticks.quantum_ns, fleet.silence_ns)
     }
 
+    /// Makes it hold at a later moment.
+    #[inline]
+    pub fn renew(&mut self, fleet: &Fleet, at_ns: Nanos) {
+        if at_ns > self.until_ns {
+            *self = Self::new(&fleet.ticks, at_ns, fleet.silence_ns);
+        }
+    }
+
     /// The oldest quantum whose heartbeats still count at `at_ns`. A heartbeat exactly one timeout old counts.
     pub const fn oldest_live(&self, at_ns: Nanos) -> u32 {
         self.oldest_live + (at_ns > self.until_ns) as u32

@@ -129,7 +129,14 @@ impl Server {
 
     /// After every change: tells one node that the server has become idle, and the same node when it no longer is, unless
     /// the new request came `from` there.
+    #[inline]
     pub fn settle(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
+        if self.pace.is_some() || self.writing.is_some() || self.signals.is_some() {
+            self.settle_closely(cx, from);
+        }
+    }
+
+    fn settle_closely(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
         self.look_ahead(cx);
         if self.memory.forgotten.as_ref().is_some_and(|names| !names.is_empty()) && self.is_up() {
             let names = self.memory.forgotten.replace(Vec::new()).into_iter().flatten();
