@@ -223,14 +223,16 @@ impl<'a> Task<'a> {
     }
 }
 
-/// Whether every attempt of every request has succeeded, or was on its way at the end.
+/// Whether every attempt of every request has succeeded, or was on its way at the end of the run or of its load balancer.
 fn is_without_failures(result: &RunResult) -> bool {
     let servers = result.servers.iter();
     let failed =
         servers.map(|s| s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed);
     let nodes = result.nodes.iter();
     let unheard = nodes.map(|node| node.efforts.attempts_timed_out + node.answers_cut);
-    let well = [Outcome::Ok, Outcome::InFlight].map(|outcome| result.total.of(outcome));
+    // If no server has lost them, their load balancer has.
+    let well =
+        [Outcome::Ok, Outcome::InFlight, Outcome::Lost].map(|outcome| result.total.of(outcome));
     result.cut_off + failed.chain(unheard).sum::<u64>() == 0
         && well.iter().sum::<u64>() == result.total.arrived
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use sha2::{Digest as _, Sha256};
-use sim_core::config::{Arrivals, DrillConfig, PolicyConfig, Scenario};
+use sim_core::config::{Arrivals, DrillConfig, FaultKind, PolicyConfig, Scenario};
 use sim_core::report::columns::METRICS;
 
 use crate::files;
@@ -61,6 +61,14 @@ pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
     canonical.objective.clear();
     canonical.drill = DrillConfig::default();
     canonical.guessed.clear();
+    let checks = |policy| scenario.balancer(policy).health.health_checks;
+    let asks = (0..scenario.policies.len()).filter_map(checks).any(|checks| checks.are_requests());
+    for fault in &mut canonical.faults {
+        if let FaultKind::FailFast { passes_checks, .. } = &mut fault.kind {
+            // Checks that only connect always pass.
+            *passes_checks &= asks;
+        }
+    }
     if let Arrivals::Trace(trace) = &mut canonical.workload.arrivals {
         // Its content counts, not its path.
         "trace.csv".clone_into(&mut trace.file);

@@ -18,7 +18,7 @@ use crate::output::number::counted;
 /// Runs where many are needed, and none alone decides, or where a run has enough requests,
 pub const ONE: u32 = 1;
 const REQUESTS_ENOUGH: f64 = 50_000.0;
-/// runs of a policy in an accident that hurts,
+/// runs otherwise,
 const REPLICATIONS: u32 = 3;
 /// and if they leave open whether the objective holds.
 const REPLICATIONS_IF_CLOSE: u32 = 12;
@@ -279,21 +279,17 @@ impl Search<'_> {
         })
     }
 
-    /// Runs that tell how a policy does in an accident, unless it hurts.
+    /// Runs that tell how a policy does in an accident, unless that is close to the objective.
     pub fn replications(&self) -> u32 {
         if self.fleet.requests < REQUESTS_ENOUGH { REPLICATIONS } else { ONE }
     }
 
-    /// More runs where the objective breaks, and where a few leave open whether it holds.
+    /// More runs where a few leave open whether the objective holds.
     pub fn look_closer(&self, rows: &mut [Row], changes: &[Change]) -> Result<(), Failure> {
-        let counts = [REPLICATIONS, REPLICATIONS_IF_CLOSE / 2, REPLICATIONS_IF_CLOSE];
-        for (count, looks_at_harm) in counts.into_iter().zip([true, false, false]) {
-            let is_open = |point: &Point| {
-                self.objective.is_close(point) || (looks_at_harm && self.breaks(point))
-            };
+        for count in [REPLICATIONS, REPLICATIONS_IF_CLOSE / 2, REPLICATIONS_IF_CLOSE] {
             let needs_more = |row: &Row| {
                 let few = |point: &&Point| point.runs.len() < count as usize;
-                row.points.iter().filter(few).any(is_open)
+                row.points.iter().filter(few).any(|point| self.objective.is_close(point))
             };
             let open: Vec<usize> = (0..rows.len()).filter(|row| needs_more(&rows[*row])).collect();
             let accidents: Vec<&Accident> = open.iter().map(|row| &rows[*row].accident).collect();
