@@ -40,6 +40,8 @@ pub struct Files {
     configurations: Vec<Configuration>,
     metrics: Option<Metrics>,
     logs: Vec<Input>,
+    /// Name and text of each configuration.
+    pub texts: Vec<(String, String)>,
 }
 
 /// Comments in old configurations may be Latin-1.
@@ -60,6 +62,7 @@ impl Files {
         let text = &*text;
         if let Some(found) = proxy::read(text) {
             let found = found.map_err(|problem| wrong(&problem))?;
+            self.texts.push((name.clone(), text.to_owned()));
             self.configurations.push(Configuration::new(name, found, text));
             return Ok(());
         }
@@ -85,7 +88,7 @@ impl Files {
         known: &Known,
         save: &mut dyn FnMut(&mut Requests) -> Result<String, String>,
     ) -> Result<Imported, String> {
-        let Self { configurations, metrics, logs } = self;
+        let Self { configurations, metrics, logs, .. } = self;
         let configuration = Configuration::joined(configurations)?;
         let fleets = configuration.as_ref().map_or(&[][..], |found| &found.fleets);
         if let (Some(name), Some(Configuration { name: file, fleets, .. })) =

@@ -13,7 +13,7 @@ mod fleet; // a scenario of what the logs show
 
 pub use files::{Files, Input, Known};
 pub use fleet::{REQUESTS_HEADER, Requests};
-pub use metrics::queries;
+pub use metrics::{programs, queries, script};
 pub use trace::log::NamedField;
 
 use std::str::FromStr;

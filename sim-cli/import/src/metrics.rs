@@ -58,20 +58,36 @@ fn waits(slots: f64, busy: f64) -> f64 {
         / (slots * (1.0 - busy).max(0.01))
 }
 
+fn rows() -> impl Iterator<Item = Vec<&'static str>> {
+    PROGRAMS.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').collect())
+}
+
+/// Those whose metrics are known.
+pub fn programs() -> Vec<&'static str> {
+    rows().map(|row| row[0]).collect()
+}
+
 /// Three queries for the metrics of a program, as commands. The error names the programs that are known.
 pub fn queries(program: &str) -> Result<String, String> {
-    let rows = PROGRAMS.lines().filter(|line| !line.starts_with('#'));
-    let rows: Vec<Vec<&str>> = rows.map(|line| line.split(' ').collect()).collect();
-    let Some(row) = rows.iter().find(|row| row[0] == program) else {
-        let names: Vec<&str> = rows.iter().map(|row| row[0]).collect();
-        return Err(format!("write one of {}", names.join(", ")));
+    let known = programs().contains(&program).then(|| script(program, "web", ""));
+    known.ok_or_else(|| format!("write one of {}", programs().join(", ")))
+}
+
+/// The same for a known program and a Deployment; its namespace may be empty.
+pub fn script(program: &str, name: &str, namespace: &str) -> String {
+    let row = rows().find(|row| row[0] == program).expect("a known program");
+    let within = |label: Option<&&str>| match label {
+        Some(label) if !namespace.is_empty() => format!(",{label}=\"{namespace}\""),
+        _ => String::new(),
     };
+    let labels = row[2].replace("web", name) + &within(row.get(4));
+    let pods =
+        format!("pod=~\"{name}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}", within(Some(&"namespace")));
     let unit = if unit_ns(row[3]) == SECOND { "s" } else { "ms" };
-    let values = row.iter().copied().chain([""]);
-    let words = ["PROGRAM", "RATE", "LABELS", "TIMES", "KINDS"].into_iter().zip(values);
-    let words = words.chain([("UNIT", unit)]);
-    let text = include_str!("queries.txt").to_owned();
-    Ok(words.fold(text, |text, (word, value)| text.replace(word, value)))
+    let words =
+        [("RATE", row[1]), ("TIMES", row[3]), ("UNIT", unit), ("LABELS", &labels), ("PODS", &pods)];
+    let text = include_str!("queries.txt").replace("\"web\"", &format!("\"{name}\""));
+    words.into_iter().fold(text, |text, (word, value)| text.replace(word, value))
 }
 
 /// The unit of the values of a metric [ns].

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
 use bench_harness::folder;
-use bench_harness::simulate::Task;
+use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use lbsim_answers::answer::summary;
@@ -23,6 +23,7 @@ use sim_core::config::{Scenario, TraceConfig};
 use sim_core::document::with_policy;
 use sim_core::report::Results;
 
+use super::drill::Drilled;
 use super::reserve;
 use super::scenario::Given;
 use crate::simulate::{failed, planned_sweep, simulate};
@@ -108,14 +109,18 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
     let compared = judges.iter().map(|judge| compared(&results, by, *judge));
     let mut comparisons = compared.collect::<Result<Vec<_>, _>>()?;
     let mut in_overload = String::new();
-    if let Some((plan, given)) = planned.as_ref().filter(|_| !args.json || args.html.is_some()) {
+    if let Some((plan, given)) = planned.filter(|_| !args.json || args.html.is_some()) {
         let executor = Executor::new(args.threads);
         let open = |config: &TraceConfig| given.traces.open(&plan.beside(&config.file), config);
-        let task = Task::whole(plan, &executor, &open);
-        for setting in &mut comparisons[0].settings {
-            setting.reserve = reserve::of_servers(&task, by, judges[0], setting)?;
-        }
+        let task = Task::whole(&plan, &executor, &open);
         in_overload = reserve::in_overload(&task, &results, by)?;
+        if !is_sweep(&given.text) {
+            let (set, threads, earlier) = (&args.set[..], args.threads, EarlierRuns::default());
+            let drilled = Drilled { given, set, threads, is_quiet: args.json, earlier };
+            for setting in &mut comparisons[0].settings {
+                setting.reserve = reserve::of_servers(&drilled, by, setting)?;
+            }
+        }
     }
     let is_calm = results.points.iter().all(|point| point.scenario.is_calm());
     let calm = if is_calm { summary::CALM } else { "" };

@@ -6,35 +6,54 @@
 )]
 
 use std::cell::Cell;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
 use bench_harness::execute::Executor;
-use bench_harness::files::SCENARIOS;
+use bench_harness::files::{SCENARIOS, SWEEPS};
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
-use lbsim_answers::drill::{self, Difference, Drill, Fleet, Simulate, json, text};
+use lbsim_answers::drill::{self, Difference, Drill, Fleet, Simulate, json, summary, text};
 use lbsim_answers::output::{EXIT_TEMPORARY, Failure, number};
 use lbsim_answers::report;
-use lbsim_answers::scenario::{self, Overrides};
+use lbsim_answers::scenario::{self, Overrides, has_any, parse_override};
+use lbsim_import::proxy::edit::Configured;
+use lbsim_import::{Files, Known};
+use serde_json::json;
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::document::did_you_mean;
 use sim_core::report::{Inputs, Results};
+use tempfile::TempDir;
 
-use super::scenario::{Given, ScenarioArgs};
+use super::cluster::Cluster;
+use super::import::{self, Reading};
+use super::scenario::Given;
 use crate::simulate::simulate;
 use crate::terminal::{self, say};
 
 /// Longer work is announced [s].
 const LONG_S: f64 = 60.0;
 /// So many times as long as the runs of all accidents take all that follows, about.
-const LEFT: f64 = 7.0;
+const LEFT: f64 = 10.0;
+/// Longer files are logs [bytes].
+const SCENARIO_MAX: u64 = 1 << 20;
+/// What an imported scenario and its requests are called.
+const IMPORTED: &str = "what was imported";
+const REQUESTS: &str = "requests.csv";
+/// Heading of options.
+const CLUSTER: &str = "On Kubernetes";
 
 #[derive(clap::Args)]
 pub struct DrillArgs {
-    #[command(flatten)]
-    scenario: ScenarioArgs,
+    /// A scenario: a file, one of `lbsim list samples`, or - for standard input; or the logs and the configuration of a fleet, as
+    /// `lbsim import` takes them
+    #[arg(value_name = "FILE", default_value = "quickstart")]
+    files: Vec<PathBuf>,
+    /// Replace a value: nodes.count=16, servers.0.capacity=8, policy=random
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
+    set: Vec<(String, String)>,
     /// Show only what is better or worse than in this scenario, and fail if the objective breaks in an accident in which it holds there
     #[arg(long, value_name = "FILE")]
     against: Option<PathBuf>,
@@ -47,6 +66,28 @@ pub struct DrillArgs {
     /// Print one JSON object and nothing else
     #[arg(long)]
     json: bool,
+    #[command(flatten, next_help_heading = "Of logs and configurations")]
+    reading: Reading,
+    /// A Deployment, as kubectl and Prometheus know it; without a name all of the namespace, the worst first
+    #[arg(long, value_name = "DEPLOYMENT", requires = "prometheus", conflicts_with_all = ["files", "backend"])]
+    #[arg(num_args = 0..=1, default_missing_value = "", help_heading = CLUSTER)]
+    cluster: Option<String>,
+    /// Where Prometheus answers: http://localhost:9090
+    #[arg(long, value_name = "URL", requires = "cluster", help_heading = CLUSTER)]
+    prometheus: Option<String>,
+    /// The namespace [default: that of kubectl's context]
+    #[arg(long, short, value_name = "NAME", requires = "cluster", help_heading = CLUSTER)]
+    namespace: Option<String>,
+}
+
+/// What a fleet has beside its scenario if that was imported for the drill.
+#[derive(Default)]
+struct Source {
+    file: Option<Configured>,
+    /// What was read, and what is to be checked.
+    notes: String,
+    /// It has the requests of the logs.
+    _folder: Option<TempDir>,
 }
 
 /// A scenario and how its runs are made.
@@ -60,34 +101,150 @@ pub struct Drilled<'a> {
 
 pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
     args.html.as_deref().map_or(Ok(()), report::check)?;
-    let given = args.scenario.open()?;
-    let is_toml = given.text.parse::<toml::Table>().is_ok();
-    if !is_toml && lbsim_import::proxy::read(&given.text).is_some() {
-        let file = given.file.display();
-        return Err(
-            format!("{file} configures a proxy: `lbsim import {file} | lbsim drill -`").into()
-        );
-    }
     let drilled = |given| Drilled {
         given,
-        set: &args.scenario.set,
+        set: &args.set,
         threads: args.threads,
         is_quiet: args.json,
         earlier: EarlierRuns::default(),
     };
-    let new = drilled(given);
-    let (text, fails) = match &args.against {
-        None => new.drill(args.html.as_deref())?,
-        Some(old) => new.against(&drilled(Given::find(old, &[SCENARIOS])?))?,
+    let (text, fails) = match args.cluster.as_deref().zip(args.prometheus.as_deref()) {
+        Some(("", _)) if args.html.is_some() || args.against.is_some() => {
+            return Err("--html and --against are for one Deployment: --cluster NAME"
+                .to_owned()
+                .into());
+        }
+        Some(("", prometheus)) => {
+            (all(args, &Cluster::new(args.namespace.as_deref(), prometheus)?, &drilled)?, false)
+        }
+        named => {
+            let (given, source) = match named {
+                Some((name, prometheus)) => {
+                    let cluster = Cluster::new(args.namespace.as_deref(), prometheus)?;
+                    let found = deployment(args, &cluster, name)?;
+                    found.map_err(|problem| format!("--cluster {name}: {problem}"))?
+                }
+                None => opened(args)?,
+            };
+            let new = drilled(given);
+            let (text, fails) = match &args.against {
+                None => new.with_fleet(|fleet| new.drill(fleet, args.html.as_deref(), &source))?,
+                Some(old) => new.against(&drilled(Given::find(old, &[SCENARIOS])?))?,
+            };
+            (if args.json { text } else { text + &source.notes }, fails)
+        }
     };
     terminal::write(&text).map_err(|error| Failure::new(EXIT_TEMPORARY, &error))?;
     Ok(ExitCode::from(u8::from(fails)))
 }
 
+/// The inner error: why nothing can be said of this one.
+fn deployment(
+    args: &DrillArgs,
+    cluster: &Cluster<'_>,
+    name: &str,
+) -> Result<Result<(Given, Source), String>, String> {
+    let known = Known { backend: Some(name.to_owned()), ..args.reading.known() };
+    Ok(cluster.files(name)?.and_then(|files| imported(files, &known)))
+}
+
+/// What hurts each Deployment most, and what helps; the worst first.
+fn all<'a>(
+    args: &DrillArgs,
+    cluster: &Cluster<'_>,
+    drilled: &dyn Fn(Given) -> Drilled<'a>,
+) -> Result<String, Failure> {
+    let (mut found, mut left_out) = (Vec::new(), Vec::new());
+    for name in &cluster.deployments {
+        match deployment(args, cluster, name)? {
+            Ok((given, _)) => {
+                let drilled = drilled(given);
+                let told = |text: &str| drilled.tell(&format!("{name}: {text}"));
+                let drill = drilled.with_fleet(|fleet| {
+                    let guesses = drill::guesses(fleet).into_iter().map(|own| (own, Vec::new()));
+                    Ok(Drill { guesses: guesses.collect(), ..drill::advice(fleet, &told)? })
+                })?;
+                found.push((name, drill));
+            }
+            Err(problem) => left_out.push((name, problem)),
+        }
+    }
+    let harm =
+        |drill: &Drill| drill.hurting().next().map(|row| drill.objective.harm(&row.points[0]));
+    found.sort_by(|(_, a), (_, b)| harm(b).unwrap_or(-1.0).total_cmp(&harm(a).unwrap_or(-1.0)));
+    if args.json {
+        let found =
+            found.iter().map(|(name, own)| json!({ "name": name, "drill": json::json(own) }));
+        let left_out = left_out.iter().map(|(name, why)| json!({ "name": name, "why": why }));
+        let [found, left_out]: [Vec<_>; 2] = [found.collect(), left_out.collect()];
+        return Ok(format!("{}\n", json!({ "deployments": found, "left_out": left_out })));
+    }
+    let found = found.iter().map(|(name, drill)| {
+        let guessed = text::careful(drill.guesses.iter().map(|(guess, _)| guess));
+        (*name, summary::accident(drill) + &guessed)
+    });
+    let left_out = left_out.into_iter().map(|(name, why)| (name, format!("Left out: {why}.")));
+    let all = found
+        .chain(left_out)
+        .map(|(name, text)| format!("{name}\n  {}\n\n", text.trim_end().replace('\n', "\n  ")));
+    Ok(all.collect::<String>() + "`--cluster NAME` shows all accidents of one, and its reserve\n")
+}
+
+fn opened(args: &DrillArgs) -> Result<(Given, Source), String> {
+    let known = args.reading.known();
+    match &args.files[..] {
+        [file] if is_scenario(file) => {
+            if known.slots.is_some() || known.backend.is_some() || !known.fields.is_empty() {
+                let problem = "--slots, --backend and --field are for logs and configurations";
+                return Err(format!("{problem}: in a scenario, --set replaces a value"));
+            }
+            Ok((Given::find(file, &[SCENARIOS, SWEEPS])?, Source::default()))
+        }
+        files => {
+            if let Some(file) = files.iter().find(|file| file.is_file() && is_scenario(file)) {
+                let help = "drill it alone, or the logs and the configuration without it";
+                return Err(format!("{} is a scenario: {help}", file.display()));
+            }
+            imported(import::opened(files)?, &known)
+        }
+    }
+}
+
+/// Whether a file is neither a log nor a configuration. A pipe cannot be read twice, and what is no file may be a sample.
+fn is_scenario(file: &Path) -> bool {
+    let is_short = fs::metadata(file).is_ok_and(|own| own.is_file() && own.len() < SCENARIO_MAX);
+    let text = is_short.then(|| fs::read_to_string(file).ok()).flatten().unwrap_or_default();
+    // Traefik's files may be TOML too.
+    let is_toml = file.extension().is_some_and(|end| end == "toml") && !has_any(&text, &["http"]);
+    !file.is_file() || is_toml || has_any(&text, &["servers"])
+}
+
+/// The scenario of files, which leaves none behind.
+fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> {
+    let folder = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
+    let mut texts = std::mem::take(&mut files.texts);
+    let imported = files.import(known, &mut |requests| {
+        import::write(requests, &folder.path().join(REQUESTS)).map(|()| REQUESTS.to_owned())
+    })?;
+    let name = imported.settings.get("name").and_then(toml::Value::as_str).unwrap_or_default();
+    // Lines for a chain are of several files.
+    let only = texts.pop().filter(|_| texts.is_empty());
+    let file = only.and_then(|(file, text)| Configured::new(file, &text, name));
+    let open = imported.open.iter().map(|line| format!("to check: {line}"));
+    let notes = imported.found.iter().cloned().chain(open).map(|line| format!("  {line}\n"));
+    let notes = format!("\nread from your files\n{}", notes.collect::<String>());
+    let (text, traces) = (imported.scenario(), lbsim_answers::traces());
+    let given = Given { file: folder.path().join(IMPORTED), text, traces };
+    Ok((given, Source { file, notes, _folder: Some(folder) }))
+}
+
 impl Drilled<'_> {
     fn name(&self) -> String {
-        let is_stdin = self.given.file == Path::new("-");
-        if is_stdin { "standard input".to_owned() } else { scenario::name(&self.given.file) }
+        match &self.given.file {
+            file if file == Path::new("-") => "standard input".to_owned(),
+            file if file.ends_with(IMPORTED) => IMPORTED.to_owned(),
+            file => scenario::name(file),
+        }
     }
 
     pub fn plan(&self, scenarios: Vec<(String, Scenario)>) -> Result<Plan, Failure> {
@@ -104,8 +261,17 @@ impl Drilled<'_> {
         Ok(simulate(&task, self.is_quiet)?.results(plan))
     }
 
-    /// The answer, and whether an accident that must do no harm does.
-    fn drill(&self, html: Option<&Path>) -> Result<(String, bool), Failure> {
+    fn tell(&self, text: &str) {
+        if !self.is_quiet {
+            say(text);
+        }
+    }
+
+    /// What `work` makes of the fleet.
+    fn with_fleet<T>(
+        &self,
+        work: impl FnOnce(&Fleet<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let read = |set: &Overrides| self.given.read(set).map(|(scenario, _)| scenario);
         let is_first = Cell::new(true);
         let simulate: &Simulate<'_> = &|scenarios| {
@@ -118,19 +284,24 @@ impl Drilled<'_> {
             Ok(results)
         };
         let fleet = Fleet::new(&self.given.text, self.set, &read, simulate);
-        let fleet = fleet.map_err(|errors| self.given.wrong(&errors))?;
-        let must = self.must(&fleet)?;
-        let told = |text: &str| {
-            if !self.is_quiet {
-                say(text);
-            }
-        };
-        let drill = drill::drill(&fleet, &told)?;
+        work(&fleet.map_err(|errors| self.given.wrong(&errors))?)
+    }
+
+    /// The answer, and whether an accident that must do no harm does.
+    fn drill(
+        &self,
+        fleet: &Fleet<'_>,
+        html: Option<&Path>,
+        source: &Source,
+    ) -> Result<(String, bool), Failure> {
+        let must = self.must(fleet)?;
+        let told = |text: &str| self.tell(text);
+        let drill = Drill { file: source.file.clone(), ..drill::drill(fleet, &told)? };
         let failed =
             drill.broken(0).into_iter().filter(|row| must.contains(row)).collect::<Vec<_>>();
         if let Some(html) = html {
             let film = |scenario: &Scenario| self.given.film(scenario, self.threads);
-            report::write_drill(html, &drill, &fleet, &self.given.text, &film)?;
+            report::write_drill(html, &drill, fleet, &self.given.text, &film)?;
         }
         let text = if self.is_quiet {
             format!("{}\n", json::json(&drill))
@@ -139,8 +310,13 @@ impl Drilled<'_> {
             let is_file = self.given.file != Path::new("-");
             let system = lbsim_prove::system(fleet.system).filter(|_| is_file);
             let proof = system.map(|system| {
-                let (scenario, file) = (self.name(), system.file);
-                format!("`lbsim prove {scenario} {file}` tries it on your own {}\n", system.title)
+                let file = source.file.as_ref().map_or(system.file, |file| &file.name);
+                let (first, scenario) = match &*source.notes {
+                    "" => ("", self.name()),
+                    _ => ("after `lbsim import ... > fleet.toml`, ", "fleet.toml".to_owned()),
+                };
+                let title = system.title;
+                format!("{first}`lbsim prove {scenario} {file}` tries it on your own {title}\n")
             });
             text::text(&drill) + &end(&drill, &failed, html) + &proof.unwrap_or_default()
         };

@@ -10,7 +10,7 @@ use bench_harness::files::{check_replaceable, write_whole};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_answers::output::Failure;
 use lbsim_import::trace::Source;
-use lbsim_import::{Files, Imported, Input, Known, NamedField, REQUESTS_HEADER, Requests, Slots};
+use lbsim_import::{Files, Input, Known, NamedField, REQUESTS_HEADER, Requests, Slots};
 
 use crate::terminal::{print, say};
 
@@ -23,6 +23,16 @@ pub struct ImportArgs {
     /// Prints three queries for the metrics of istio, envoy, ingress-nginx, haproxy, linkerd or http
     #[arg(long, value_name = "PROGRAM", conflicts_with = "files", value_parser = lbsim_import::queries)]
     queries: Option<String>,
+    #[command(flatten)]
+    reading: Reading,
+    /// The file for the requests, which the scenario repeats [default: named after the first log and its content, in the present folder]
+    #[arg(long, value_name = "CSV")]
+    requests: Option<PathBuf>,
+}
+
+/// What files do not say.
+#[derive(clap::Args)]
+pub struct Reading {
     /// The backend, upstream, cluster, service or Deployment, where files have several
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
@@ -35,9 +45,13 @@ pub struct ImportArgs {
     /// Largest share of lines that may be bad; they are counted, named and left out
     #[arg(long, value_name = "SHARE", default_value = "0.01", value_parser = parse_share)]
     bad_lines_max: f64,
-    /// The file for the requests, which the scenario repeats [default: named after the first log and its content, in the present folder]
-    #[arg(long, value_name = "CSV")]
-    requests: Option<PathBuf>,
+}
+
+impl Reading {
+    pub fn known(&self) -> Known {
+        let (fields, backend) = (self.fields.clone(), self.backend.clone());
+        Known { fields, slots: self.slots, bad_lines_max: self.bad_lines_max, backend }
+    }
 }
 
 fn parse_share(text: &str) -> Result<f64, String> {
@@ -45,11 +59,14 @@ fn parse_share(text: &str) -> Result<f64, String> {
     share.ok_or_else(|| "write a number from 0 to 1".to_owned())
 }
 
-pub fn import(args: ImportArgs) -> Result<ExitCode, Failure> {
+pub fn import(args: &ImportArgs) -> Result<ExitCode, Failure> {
     if let Some(queries) = &args.queries {
         return print(queries);
     }
-    let imported = imported(args)?;
+    let files = opened(&args.files)?;
+    args.requests.as_deref().map_or(Ok(()), check)?;
+    let imported =
+        files.import(&args.reading.known(), &mut |found| save(found, args.requests.clone()))?;
     imported.found.iter().for_each(say);
     imported.open.iter().for_each(|line| say(format_args!("to check: {line}")));
     for (key, ask) in &imported.guessed {
@@ -59,21 +76,16 @@ pub fn import(args: ImportArgs) -> Result<ExitCode, Failure> {
     print(&imported.scenario())
 }
 
-/// What all files say together.
-fn imported(args: ImportArgs) -> Result<Imported, String> {
+/// Recognises files.
+pub fn opened(paths: &[PathBuf]) -> Result<Files, String> {
     let (mut files, mut seen) = (Files::default(), BTreeSet::new());
-    for file in &args.files {
+    for file in paths {
         if !seen.insert(file.canonicalize().unwrap_or_else(|_| file.clone())) {
             return Err(format!("{} is there twice", file.display()));
         }
         files.add(open(file)?)?;
     }
-    if let Some(path) = &args.requests {
-        check(path)?;
-    }
-    let ImportArgs { fields, slots, bad_lines_max, backend, requests, .. } = args;
-    let known = Known { fields, slots, bad_lines_max, backend };
-    files.import(&known, &mut |found| save(found, requests.clone()))
+    Ok(files)
 }
 
 fn check(requests: &Path) -> Result<(), String> {
@@ -112,10 +124,14 @@ fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, Stri
     } else if path.exists() {
         say(format_args!("{} is replaced: scenarios that name it change", path.display()));
     }
-    write_whole(path, |file| requests.write(file).map_err(io::Error::other))
-        .map_err(|error| error.to_string())?;
+    write(requests, path)?;
     let absolute = std::path::absolute(path).ok().filter(|_| is_written_elsewhere());
     Ok(absolute.as_deref().unwrap_or(path).display().to_string())
+}
+
+pub fn write(requests: &mut Requests, path: &Path) -> Result<(), String> {
+    write_whole(path, |file| requests.write(file).map_err(io::Error::other))
+        .map_err(|error| error.to_string())
 }
 
 /// Whether standard output is a file in another folder than the present one. Then the scenario in it would not find a relative

@@ -1,13 +1,14 @@
 //! The command line: one file per command.
 
 mod check; // lbsim check
+mod cluster; // what Kubernetes and Prometheus know
 mod compare; // lbsim compare
 mod completions; // lbsim completions
 mod import; // lbsim import
 mod drill; // lbsim drill
 mod list; // lbsim list
 mod log; // every request of a run
-mod reserve; // how many servers when some are down
+mod reserve; // what a comparison leaves out
 mod new; // lbsim new
 mod prove; // lbsim prove
 mod run; // lbsim run
@@ -65,7 +66,7 @@ pub fn run() -> ExitCode {
     };
     let done = match args {
         Command::New(args) => new::new(&args),
-        Command::Import(args) => import::import(args),
+        Command::Import(args) => import::import(&args),
         Command::Run(args) => run::run(&args),
         Command::Drill(args) => drill::drill(&args),
         Command::Prove(args) => prove::prove(&args),

@@ -1,69 +1,51 @@
 //! What an answer leaves out: servers that are down, more load.
 
 use bench_harness::simulate::Task;
-use lbsim_answers::comparison::{EXACT, Judge, Setting, compare, judge_named};
+use lbsim_answers::comparison::{Setting, compare, judge_named};
+use lbsim_answers::drill::{Fleet, fewest, summary};
 use lbsim_answers::output::Failure;
+use lbsim_answers::scenario::Overrides;
 use sim_core::report::{Point, Results};
 
+use super::drill::Drilled;
 use super::run::OTHERWISE_MAX_S;
 use crate::simulate::simulate_like;
 
-/// Of ten servers one is down.
-const DOWN: u32 = 10;
-/// Load beside the usual one.
+/// Load beside what servers can do.
 const MORE_LOAD: f64 = 0.2;
+/// With more requests in an accident, the search for the fewest servers takes minutes.
+const REQUESTS_MOST: f64 = 300_000.0;
 
-/// How many servers are enough when some are down and there is more load. Empty if the alternatives are no numbers of servers, if
+/// How few servers survive accidents, as a drill says it. Empty if the alternatives are no numbers of servers under today's policy, if
 /// none is enough, or if something breaks anyway.
 pub fn of_servers(
-    task: &Task<'_>,
+    drilled: &Drilled<'_>,
     by: &str,
-    judge: Judge,
     setting: &Setting<'_>,
 ) -> Result<String, Failure> {
     let group = by.strip_prefix("servers.").and_then(|by| by.strip_suffix(".count"));
     let group = group.and_then(|group| group.parse::<usize>().ok());
     let curve = setting.curve().filter(|curve| curve.kept > 0);
     let (Some(group), Some(curve)) = (group, curve) else { return Ok(String::new()) };
-    let (most, enough) = (curve.steps[0].point, curve.steps[curve.kept - 1].point);
-    if !enough.scenario.is_calm() {
+    let most = curve.steps[0].point;
+    if !most.scenario.is_calm() || most.index > 0 {
         return Ok(String::new());
     }
-    let count = |point: &Point| point.scenario.servers[group].count;
-    let least = count(enough);
-    if task.plan.time_s() > OTHERWISE_MAX_S {
-        // As busy as now.
-        return Ok(with_reserve("about ", (f64::from(least) * (1.0 + MORE_LOAD)).ceil() as u32));
+    let read = |set: &Overrides| Ok(drilled.given.read(set)?.0);
+    let simulate = |scenarios| drilled.simulate(&drilled.plan(scenarios)?);
+    // If the number in the file is too low, the highest one stands for today's.
+    let highest = [(by.to_owned(), most.scenario.servers[group].count.to_string())];
+    for set in [drilled.set, &[drilled.set, &highest].concat()] {
+        let fleet = Fleet::new(&drilled.given.text, set, &read, &simulate);
+        let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
+        if fleet.requests > REQUESTS_MOST {
+            return Ok("; `lbsim drill` tells how many survive accidents".to_owned());
+        }
+        if let Some(text) = summary::fewest(&fewest(&fleet, group)?) {
+            return Ok(format!("; {text}"));
+        }
     }
-    // Whether so many keep the level of the largest fleet, which has less load.
-    let is_enough = |count: u32| -> Result<bool, Failure> {
-        let mut scenario = enough.scenario.alone(enough.index);
-        scenario.servers[group].count = count;
-        scenario.scale_load(1.0 + MORE_LOAD);
-        let found = simulate_like(task, scenario)?.points.remove(0);
-        let counted = |(count, point): (u32, Point)| {
-            let (values, policy) = (vec![count.to_string()], String::new());
-            Point { values, policy, ..point }
-        };
-        let points = [(u32::MAX, most.clone()), (count, found)].map(counted).into();
-        let results = Results { axes: vec![by.to_owned()], points, ..Results::default() };
-        let compared = compare(&results, by, judge)?;
-        Ok(compared.settings[0].curve().is_some_and(|curve| curve.kept == 2))
-    };
-    let mut too_few = curve.steps.get(curve.kept).map_or(0, |next| count(next.point));
-    let mut up = least + least / 2 + 1;
-    while up - too_few > 1 + least / EXACT {
-        let middle = too_few.midpoint(up);
-        (too_few, up) = if is_enough(middle)? { (too_few, middle) } else { (middle, up) };
-    }
-    Ok(with_reserve("", up))
-}
-
-/// `up` servers carry more load; others are out of use.
-fn with_reserve(about: &str, up: u32) -> String {
-    let count = (DOWN * up).div_ceil(DOWN - 1);
-    let (down, more) = (count.div_ceil(DOWN), 100.0 * MORE_LOAD);
-    format!("; with {down} out of use and {more:.0} % more traffic it takes {about}{count}")
+    Ok(String::new())
 }
 
 /// Retries and hedges that help when servers fail may ruin an overloaded fleet: what they do there. Empty for other keys.

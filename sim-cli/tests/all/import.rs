@@ -39,7 +39,7 @@ fn a_run_is_found_again_in_its_log() {
     }
 }
 
-/// Goal: of 40 servers 20 are enough, and 26 with a reserve, whatever `maxconn` says; who does not know how busy they are is asked.
+/// Goal: servers need five of their slots, whatever `maxconn` says; who does not know how busy they are is asked.
 /// Method: the log of a run in which servers have 8 slots and are 45 % busy.
 #[test]
 fn a_limit_of_the_load_balancer_is_not_what_servers_can_do() {
@@ -59,13 +59,12 @@ fn a_limit_of_the_load_balancer_is_not_what_servers_can_do() {
         room.write("fleet.toml", &scenario);
         said
     };
-    let compare = "compare fleet.toml --by servers.0.count=15,20,40";
+    let compare = "compare fleet.toml --by servers.0.capacity=3,5,8";
     let question = "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
     has(&import(""), &[question]);
-    room.refuses(compare, question);
+    room.refuses("compare fleet.toml --by servers.0.count=15,20,40", question);
     has(&import(" --slots 45%"), &["40 servers with 8 slots, busy 4"]);
-    let sizes = ["servers.0.count = 20 is enough while nothing fails: ", " it takes 26\n"];
-    has(&room.prints(compare), &sizes);
+    has(&room.prints(compare), &["servers.0.capacity = 5 is enough while nothing fails: "]);
 }
 
 #[test]

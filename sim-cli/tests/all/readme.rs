@@ -77,7 +77,7 @@ fn commands_of_the_documents_work() {
             let is_whole = shown.is_some() && (is_campaign || is_cheap(command));
             let printed = match command.split_whitespace().collect::<Vec<_>>()[..] {
                 // The test of the page opens it, and those of the importer have logs.
-                ["ui" | "import", ..] => continue,
+                ["ui" | "import", ..] | ["drill", "access.log", ..] => continue,
                 // A minute in a program for tests, which have drills of small fleets.
                 ["drill", ..] if !is_campaign => continue,
                 _ if is_whole => run(command),
@@ -86,7 +86,8 @@ fn commands_of_the_documents_work() {
                     run(&format!("{command} {shorter} 1 --set faults=[] --set expect={{}}"))
                 }
                 ["compare", "fleet.toml", ..] => {
-                    let short = command.replace("fleet", "short");
+                    // In JSON it does not drill.
+                    let short = command.replace("fleet", "short") + " --json";
                     run(&short.replace("at=\"10s\",for=\"5s\"", "at=\"100ms\",for=\"50ms\""))
                 }
                 ["sweep", ..] => run(&format!("{command} {shorter} 2")),

@@ -50,7 +50,7 @@ impl Cause {
     const TIMED_OUT: Self = Self("timeouts", "clients give up before the answer comes: health checks with a timeout help if servers hang, more servers if these are full");
     const WAVES: Self = Self("crashes in waves", "a server that crashes or is restarted because it is busy leaves its load to the others, and they follow: least connections helps, or a longer timeout of the liveness probe");
     const DIED: Self = Self("servers that died", "what is inside a server when it dies is lost: drain it first, or retry what may run twice");
-    const NODES_DIED: Self = Self("load balancers that died", "who uses a load balancer that is gone fails until another one takes over: a shorter `nodes.failover_delay` helps");
+    const NODES_DIED: Self = Self("load balancers that died", "who uses a load balancer that is gone fails until another one takes over: a quicker failover helps, such as a shorter `advert_int` of keepalived or TTL in DNS");
     const ERRORS: Self = Self("errors", "servers that answer errors stay in use: ejecting them for errors helps, for health checks may pass");
     const UNFINISHED: Self = Self("unfinished", "requests have no answer at the end of the run: a longer `drain` follows them");
 }

@@ -16,5 +16,3 @@ pub use text::LEGEND;
 
 /// The axis of `lbsim compare --traffic`: so many times the usual load.
 pub const TRAFFIC: &str = "traffic";
-/// A number of servers is found to this part of itself.
-pub const EXACT: u32 = 25;

@@ -32,6 +32,8 @@ pub struct Line {
     pub place: String,
     /// The same as `changes.toml` calls it: `cluster`.
     pub spot: String,
+    /// In YAML the keys that lead there; otherwise empty.
+    pub path: String,
     /// Whether retries that stand here repeat requests that change something, such as payments.
     pub repeats_post: bool,
 }
@@ -172,6 +174,7 @@ pub fn changes(system: &str, servers: u32, has_fleets: bool) -> Vec<Change> {
     let places = places.filter_map(|(spot, place)| Some((spot, place.as_table()?)));
     let changes = places.flat_map(|(spot, changes)| {
         let place = changes.get("where").and_then(Value::as_str).unwrap_or_default();
+        let path = changes.get("path").and_then(Value::as_str).unwrap_or_default();
         let repeats_post =
             changes.get("repeats_post").is_none_or(|is_so| is_so.as_bool() == Some(true));
         let (twice, others) = (&twice, &others);
@@ -180,6 +183,7 @@ pub fn changes(system: &str, servers: u32, has_fleets: bool) -> Vec<Change> {
                 text: text.replace(TWICE, twice),
                 place: place.to_owned(),
                 spot: spot.clone(),
+                path: path.to_owned(),
                 repeats_post,
             };
             let mut settings = settings.as_table()?.clone();

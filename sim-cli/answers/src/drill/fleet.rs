@@ -13,7 +13,8 @@ use sim_core::document::{self, Node};
 use sim_core::model::key_parts::KeysConfig;
 use toml::{Table, Value};
 
-use super::changes::{CALLS, Change, Line, are_pods, changes, flatten, section};
+use super::chains::{pool, retries, together};
+use super::changes::{Change, are_pods, changes, flatten, section};
 use super::search::Simulate;
 use crate::scenario::Overrides;
 
@@ -135,7 +136,8 @@ impl<'a> Fleet<'a> {
         self.scenario(&Accident::calm(SECOND), today)?;
         let words = self.words();
         let mut found: Vec<(Accident, Scenario)> = Vec::new();
-        let usual = ACCIDENTS.iter().flat_map(|accident| self.in_fleets(accident, &words));
+        let usual = ACCIDENTS.iter().filter(|usual| self.instead_of(usual).is_none());
+        let usual = usual.flat_map(|accident| self.in_fleets(accident, &words));
         for accident in usual {
             let Ok(scenario) = self.scenario(&accident, today) else { continue };
             // In a small fleet a tenth of the servers is one.
@@ -165,6 +167,12 @@ impl<'a> Fleet<'a> {
             accidents.push(accident.clone());
         }
         Ok(accidents)
+    }
+
+    /// The file's own accident with the name of a usual one.
+    fn instead_of(&self, usual: &Accident) -> Option<&Accident> {
+        let is_calm = usual.name == ACCIDENTS[0].name;
+        self.scenario.drill.accidents.iter().find(|own| own.name == usual.name && !is_calm)
     }
 
     /// An accident as it is here, or in each of the fleets behind; nothing if that cannot happen.
@@ -226,6 +234,7 @@ impl<'a> Fleet<'a> {
             None => usual.name == other.name,
         };
         let own = match ACCIDENTS.iter().find(is_of) {
+            Some(usual) if self.instead_of(usual).is_some() => self.instead_of(usual)?.clone(),
             Some(usual) => {
                 let mut own = self.in_fleets(usual, &self.words()).into_iter();
                 own.find(|own| own.fleet == other.fleet)?
@@ -255,7 +264,7 @@ impl<'a> Fleet<'a> {
     }
 
     /// What the words in braces mean here; `None`: the fleet lacks it.
-    fn words(&self) -> [(&'static str, Option<String>); 8] {
+    fn words(&self) -> [(&'static str, Option<String>); 9] {
         let servers = self.scenario.configured_count();
         let zones = self.scenario.server_zones();
         // Not those of a trace.
@@ -272,11 +281,13 @@ impl<'a> Fleet<'a> {
         let patience_ns =
             p99_ns.map(|p99| (PATIENCE * (p99 + behind_ns as Nanos)).next_multiple_of(MILLISECOND));
         let every_ns = self.stretch * RESTART_NS / u64::from(servers.max(1));
+        let tenth = format!("0..{}", (servers / 10).max(1));
         let has_tokens = first.conduct.tokens.is_some();
         [
             ("{engine}", has_tokens.then(|| "engine".to_owned())),
             ("{group}", first.name.clone().filter(|_| has_tokens)),
-            ("{tenth}", Some(format!("0..{}", (servers / 10).max(1)))),
+            ("{node}", are_pods(self.system, first).then(|| tenth.clone())),
+            ("{tenth}", Some(tenth)),
             ("{zone}", zones.first().map(|zone| (*zone).to_owned())),
             ("{every}", Some(format_duration(every_ns.max(1)))),
             ("{never}", (!are_pods(self.system, first)).then(|| "never".to_owned())),
@@ -417,41 +428,6 @@ impl<'a> Fleet<'a> {
         table.insert("of".to_owned(), of.into());
         table
     }
-}
-
-fn retries(scenario: &Scenario) -> bool {
-    scenario.balancer(0).attempts.retries.max > 0
-}
-
-/// Lines of several fleets: retries in one of them alone, and what must hold everywhere. `fleets`: the lines of each, and whether it
-/// retries.
-fn together(fleets: &[(Vec<Change>, bool)]) -> Vec<Change> {
-    let of_each = |is_meant: &dyn Fn(&Change) -> bool, must_retry: bool| -> Vec<&Change> {
-        let fleets = fleets.iter().filter(|(_, retries)| *retries || !must_retry);
-        fleets.filter_map(|(own, _)| own.iter().find(|change| is_meant(change))).collect()
-    };
-    let no_retries = of_each(&|change| change.most_retries() == Some(0), true);
-    let all_but = |kept: usize| [&no_retries[..kept], &no_retries[kept + 1..]].concat();
-    let everywhere = ["budget", "cancel_on_timeout"]
-        .map(|key| of_each(&|change| change.sets(key), key == "budget"));
-    let sets = (0..no_retries.len()).map(all_but).chain(everywhere).filter(|set| set.len() > 1);
-    let joined =
-        |set: Vec<&Change>| set[1..].iter().try_fold(set[0].clone(), |all, other| all.and(other));
-    sets.filter_map(joined).collect()
-}
-
-/// A limit on the calls of the first servers of a fleet, if they make any: the one that they have, or else a new one.
-fn pool(scenario: &Scenario) -> Option<Change> {
-    let group = &scenario.servers[0];
-    let calls = group.conduct.calls.as_ref()?;
-    let of_server = calls.each * scenario.arrivals_per_s() / f64::from(scenario.server_count());
-    let usual = (4.0 * of_server * calls.latency_ns / 1e9).ceil().max(1.0);
-    let limit = calls.limit.map_or(usual, f64::from).to_string();
-    let change = changes("caller", group.count, true).remove(0);
-    let lines = change.lines.into_iter();
-    let lines = lines.map(|line| Line { text: line.text.replace(CALLS, &limit), ..line });
-    let settings = change.settings.to_string().replace(&format!("\"{CALLS}\""), &limit);
-    Some(Change::new(lines.collect(), settings.parse().expect("TOML")))
 }
 
 /// So long before an accident, what becomes of requests counts: it meets those whose answers take long [ns].

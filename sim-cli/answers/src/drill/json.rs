@@ -1,15 +1,17 @@
 //! A drill for programs.
 
+use lbsim_import::proxy::edit::Edit;
 use serde_json::{Value, json};
 use sim_core::base::time::seconds;
 use sim_core::report::Point;
 
 use super::against::Difference;
 use super::changes::Change;
-use super::judge::{Mark, Objective, failed, p99_ms};
-use super::reserve::{Amount, Curve, MoreServers};
+use super::fewest::Fewest;
+use super::judge::{MEAN, Mark, Objective, failed, p99_ms};
+use super::reserve::{Amount, Curve};
 use super::search::Drill;
-use super::text;
+use super::summary;
 use crate::comparison::usual;
 
 impl Mark {
@@ -38,22 +40,29 @@ fn bounds(objective: &Objective) -> Value {
     bounds.collect()
 }
 
-/// `with` has a value for each line of `changes`.
+/// `with` has a value for each line of `changes`; `fewest_servers` one for today, and one for the first line.
 pub fn json(drill: &Drill) -> Value {
     let names = |rows: &[usize]| -> Value {
         rows.iter().map(|row| drill.rows[*row].accident.name.as_str()).collect()
     };
-    let accidents = drill.rows.iter().map(|row| {
+    let accidents = drill.worst_first().map(|row| {
         let points: Vec<Value> = row.points.iter().map(|p| point(&drill.objective, p)).collect();
         json!({ "name": row.accident.name, "today": points[0], "with": points[1..] })
     });
     let changes = drill.help.iter().map(|help| {
         let Change { line, lines, settings } = &help.change;
         let lines = lines.iter().map(|line| json!({ "text": line.text, "where": line.place }));
-        json!({ "line": line, "lines": lines.collect::<Vec<_>>(), "settings": settings, "cures": names(&help.cured), "eases": names(&help.eased), "costs": names(&help.costs), "risks": help.change.repeats().into_iter().collect::<Vec<String>>() })
+        let edits = summary::edits(drill.file.as_ref(), &help.change).into_iter().flatten();
+        let edits = edits.map(|Edit { lines, text }| json!({ "line": lines.start, "replaces": lines.len(), "text": text }));
+        json!({ "line": line, "lines": lines.collect::<Vec<_>>(), "edits": edits.collect::<Vec<_>>(), "settings": settings, "cures": names(&help.cured), "eases": names(&help.eased), "costs": names(&help.costs), "risks": help.change.repeats().into_iter().collect::<Vec<String>>() })
     });
-    let servers = drill.servers.as_ref().map(|MoreServers { own, enough, rows }| {
-        json!({ "own": own, "enough": enough, "cures": names(rows) })
+    let servers = drill.fewest.iter().map(|found| {
+        let Fewest { own, enough, too_few, .. } = found.as_ref().ok()?;
+        let mean_ms = enough.as_ref().and_then(|own| own.point.mean(MEAN));
+        let too_few = too_few.as_ref().map(|(accident, own)| {
+            json!({ "servers": own.count, "accident": accident, "figures": point(&drill.objective, &own.point) })
+        });
+        Some(json!({ "own": own, "enough": enough.as_ref().map(|own| own.count), MEAN: mean_ms, "too_few": too_few }))
     });
     let reserves = drill.reserves.iter().map(|reserve| {
         let curve = |Curve { holds, breaks, points }: &Curve| {
@@ -65,14 +74,14 @@ pub fn json(drill: &Drill) -> Value {
     });
     let assumed = drill.guesses.iter().map(|(guess, rows)| {
         let otherwise = guess.otherwise.as_ref().map(|(what, _)| what);
-        json!({ "text": guess.text, "ask": guess.ask, "otherwise": otherwise, "changes": names(rows) })
+        json!({ "text": guess.text, "key": guess.key, "ask": guess.ask, "otherwise": otherwise, "changes": names(rows) })
     });
     json!({
-        "text": text::answer(drill),
+        "text": summary::text(drill),
         "objective": bounds(&drill.objective),
         "accidents": accidents.collect::<Vec<_>>(),
         "changes": changes.collect::<Vec<_>>(),
-        "more_servers": servers,
+        "fewest_servers": servers.collect::<Vec<_>>(),
         "reserves": reserves.collect::<Vec<_>>(),
         "assumed": assumed.collect::<Vec<_>>(),
     })

@@ -1,5 +1,7 @@
 //! How a policy does in an accident, beside the objective.
 
+use std::cmp::Reverse;
+
 use sim_core::base::statistics::Interval;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Accident, Expectation, FaultKind, Scenario};
@@ -13,6 +15,7 @@ use crate::comparison::{FIRST_TOKEN, METRIC, usual};
 use crate::output::number;
 
 const ANSWERED: &str = "success_rate";
+pub const MEAN: &str = "latency_ms_mean";
 /// Without an `[objective]`, so many requests may fail,
 const FAILED_MOST: f64 = 0.01;
 /// and the p99 may be so many times that of the calm fleet.
@@ -23,6 +26,13 @@ const LOST: f64 = 0.1;
 
 /// A single run is close to a bound if it is within this share of it.
 const CLOSE: f64 = 0.3;
+
+/// A smaller fleet keeps this share of a bound away from it, since few runs near a bound prove nothing,
+const MARGIN: f64 = 0.1;
+/// or is no closer than a larger one but for this share.
+const CHANCE: f64 = 0.05;
+/// What hurts today gets no worse as long as failures and the mean time grow no more than so many times.
+const WORSE_MOST: f64 = 1.2;
 
 /// Bounds on the figures of an accident.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -109,11 +119,57 @@ impl Objective {
         })
     }
 
+    /// Whether a point is as good as another one in the same accident. It keeps the bounds that today's fleet keeps, with a margin if
+    /// the other has one; what breaks today gets no worse. Beyond its bound a p99 jumps by chance, from a queue to a timeout: there
+    /// the mean counts.
+    pub fn is_as_good(&self, point: &Point, other: &Point, today: &Point) -> bool {
+        let hurts = self.mark(today) == Mark::Breaks;
+        self.bounds.iter().all(|bound| {
+            let is_answered = bound.metric == ANSWERED;
+            let spared = |point: &Point| if is_answered { doomed(point) } else { 0.0 };
+            let scale = if is_answered { 1.0 - bound.bound } else { bound.bound.abs() };
+            // Negative beyond the bound.
+            let room = |point: &Point| match point.mean(&bound.metric) {
+                Some(mean) if meets(bound, Some(mean + spared(point))) => {
+                    (mean + spared(point) - bound.bound).abs()
+                }
+                Some(mean) => -(mean + spared(point) - bound.bound).abs(),
+                None => f64::NEG_INFINITY,
+            };
+            let mean = |point: &Point| point.mean(MEAN).unwrap_or(f64::INFINITY);
+            if room(today) >= 0.0 && (is_answered || !hurts) {
+                let chance = CHANCE * (scale + spared(point));
+                room(point) >= (MARGIN * scale).min(room(other) - chance)
+            } else if is_answered {
+                failed(point) <= WORSE_MOST * failed(other) + scale
+            } else {
+                room(point) >= 0.0 || mean(point) <= WORSE_MOST * mean(other)
+            }
+        })
+    }
+
     /// Share of the requests that are harmed: they fail, or the p99 is too long for so many.
     pub fn harm(&self, point: &Point) -> f64 {
         let over = p99_ms(point).map_or(0.0, |ms| ms / self.p99_ms);
         (failed(point) - doomed(point)).max(0.0)
             + if over > 1.0 { 0.01 * over.min(10.0) } else { 0.0 }
+    }
+
+    /// Numbers of the rows, the one in which today's policy does worst first.
+    pub fn worst_first(&self, rows: &[Row]) -> Vec<usize> {
+        // Exact enough for a list, and integers have an order.
+        let badness = |point: &Point| {
+            let p99_us = (1e3 * p99_ms(point).unwrap_or_default()) as u64;
+            (
+                self.mark(point),
+                (1e4 * self.harm(point)) as u64,
+                (1e4 * failed(point)) as u64,
+                p99_us,
+            )
+        };
+        let mut numbers: Vec<usize> = (0..rows.len()).collect();
+        numbers.sort_by_cached_key(|row| Reverse(badness(&rows[*row].points[0])));
+        numbers
     }
 
     /// From the beginning of the accident until all is well again [ns]; 0 if all was well.

@@ -5,18 +5,22 @@
 mod fleet; // settings of an accident
 mod assumed; // guesses
 mod changes; // lines that may help
+mod chains; // and those of several fleets
 mod judge; // whether the objective holds
 mod search; // what is tried, and what it shows
 mod help; // which lines help
 mod reserve; // how much the fleet stands
+mod fewest; // how few servers are enough
 
 mod against; // two fleets
 pub mod json; // for programs
+pub mod summary; // the three sentences
 pub mod text; // the answer on the terminal
 
 pub use against::{Difference, against};
 pub use assumed::guesses;
 pub use changes::Change;
+pub use fewest::fewest;
 pub use fleet::Fleet;
 pub use judge::{Row, failed, ms, p99, p99_ms, share};
 pub use search::{Drill, Help, Simulate, advice, drill, glance, remedy, worst_with};

@@ -1,4 +1,4 @@
-//! How much a fleet stands, and how many more servers hold its objective.
+//! How much a fleet stands.
 
 use sim_core::config::Accident;
 use sim_core::report::Point;
@@ -6,7 +6,6 @@ use sim_core::report::Point;
 use super::changes::Change;
 use super::fleet::Fleet;
 use super::search::{Asking, Search};
-use crate::comparison::EXACT;
 
 /// Points of a curve that are simulated at once.
 const AT_ONCE: usize = 3;
@@ -14,17 +13,7 @@ const AT_ONCE: usize = 3;
 const TRAFFIC_MOST: f64 = 150.0;
 const TRAFFIC_STEP: f64 = 5.0;
 /// Busier than this, queues grow for hours, and an accident of seconds does not show it.
-const BUSY_MOST: f64 = 0.9;
-/// More servers than this are no help.
-const SERVERS_MOST: u32 = 2;
-
-/// So many servers hold the objective in these accidents, in which no change does.
-#[derive(Clone, Debug)]
-pub struct MoreServers {
-    pub own: u32,
-    pub enough: u32,
-    pub rows: Vec<usize>,
-}
+pub const BUSY_MOST: f64 = 0.9;
 
 /// How much of something the fleet stands: today, and with the best change.
 #[derive(Clone, Debug)]
@@ -48,6 +37,8 @@ pub struct Amount {
     pub unit: &'static str,
     /// What may happen.
     pub may: &'static str,
+    /// It is more traffic [%].
+    pub is_traffic: bool,
     accident: fn(&Fleet<'_>, f64) -> Accident,
     pub most: f64,
     /// More would keep servers too busy for hours, whatever the load balancer does.
@@ -87,50 +78,6 @@ impl Curve {
 }
 
 impl Search<'_> {
-    /// Finds the fewest servers with which the objective holds in accidents in which it breaks.
-    pub fn servers<'s>(
-        &'s self,
-        left: Vec<usize>,
-        change: &'s Change,
-        found: &'s mut Option<MoreServers>,
-    ) -> Option<Asking<'s>> {
-        let group = &self.fleet.scenario.servers[0];
-        // Counts by zone, and those of an autoscaler, are for somebody else to raise.
-        let is_guess = !self.fleet.scenario.guesses_of_load().is_empty();
-        if !group.by_zone.is_empty() || group.autoscale.is_some() || is_guess {
-            return None;
-        }
-        let own = group.count;
-        let (mut rows, mut too_few, mut tried) = (left, own, SERVERS_MOST * own);
-        Some(Box::new(move |points| {
-            // What just holds may be chance.
-            let holds = |point: &Point| !self.breaks(point) && !self.objective.is_close(point);
-            if !points.is_empty() {
-                let held = rows.iter().zip(&points).filter(|(_, point)| holds(point));
-                let held: Vec<usize> = held.map(|(row, _)| *row).collect();
-                if found.is_none() {
-                    rows.clone_from(&held);
-                }
-                if held.len() < rows.len() {
-                    too_few = tried;
-                } else if !rows.is_empty() {
-                    *found = Some(MoreServers { own, enough: tried, rows: held });
-                }
-                let enough = found.as_ref().map_or(too_few, |found| found.enough);
-                if enough - too_few <= 1 + own / EXACT {
-                    return Vec::new();
-                }
-                tried = too_few.midpoint(enough);
-            }
-            let with = |row: &usize| {
-                let mut accident = self.fleet.accidents[*row].clone();
-                accident.settings.push(("servers.0.count".to_owned(), tried.to_string()));
-                (accident, change)
-            };
-            rows.iter().map(with).collect()
-        }))
-    }
-
     /// What a fleet needs a reserve of. Nothing if nobody knows how busy its servers are.
     pub fn amounts(&self) -> Vec<Amount> {
         if !self.fleet.scenario.guesses_of_load().is_empty() {
@@ -149,6 +96,7 @@ impl Search<'_> {
         let dead = Amount {
             unit: "",
             may: "servers that may die at once",
+            is_traffic: false,
             accident: |fleet, count| {
                 let crash = format!("crash.servers = \"0..{count}\"").parse().expect("TOML");
                 fleet.accident(vec![crash], 1.0)
@@ -161,6 +109,7 @@ impl Search<'_> {
         };
         let traffic = Amount {
             unit: " %",
+            is_traffic: true,
             may: if scenario.is_scaled() {
                 "more traffic that may come before new servers are there"
             } else {

@@ -2,6 +2,7 @@
 
 use std::borrow::Borrow;
 
+use lbsim_import::proxy::edit::Configured;
 use sim_core::base::time::SECOND;
 use sim_core::config::{Accident, Scenario};
 use sim_core::policy::view::sets::ZoneRule;
@@ -9,9 +10,10 @@ use sim_core::report::{Point, Results};
 
 use super::assumed::{Guess, guesses};
 use super::changes::Change;
+use super::fewest::{Fewest, Unknown};
 use super::fleet::Fleet;
 use super::judge::{Mark, Objective, Row, failed, p99_ms, share};
-use super::reserve::{Curve, MoreServers, Reserve};
+use super::reserve::{Curve, Reserve};
 use crate::output::Failure;
 use crate::output::number::counted;
 
@@ -46,10 +48,13 @@ pub struct Drill {
     pub help: Vec<Help>,
     /// How many changes were tried.
     pub tried: usize,
-    pub servers: Option<MoreServers>,
+    /// The fewest servers: with today's policy, and with the best change.
+    pub fewest: Vec<Result<Fewest, Unknown>>,
     pub reserves: Vec<Reserve>,
     /// What was assumed, and the accidents whose mark is another one if it is otherwise.
     pub guesses: Vec<(Guess, Vec<usize>)>,
+    /// The user's own configuration, if it is at hand.
+    pub file: Option<Configured>,
 }
 
 /// What a line of configuration does. Rows are numbers.
@@ -118,21 +123,16 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
 pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
     let mut drill = advice(fleet, told)?;
     let search = Search { fleet, objective: drill.objective.clone() };
-    let left = drill.broken(usize::from(!drill.help.is_empty()));
     let is_sound = !drill.broken(0).contains(&0);
-    let Drill { rows, help, servers, reserves, guesses: guessed, .. } = &mut drill;
+    let Drill { rows, help, fewest, reserves, guesses: guessed, .. } = &mut drill;
     let policies = [Some(&fleet.today), help.first().map(|help| &help.change)];
     let policies: Vec<&Change> = policies.into_iter().flatten().collect();
-    let best = policies[policies.len() - 1];
     let amounts = if is_sound { search.amounts() } else { Vec::new() };
     // Nothing is known yet: none of it does no harm.
     let reserve = |amount| Reserve { amount, curves: vec![Curve::default(); policies.len()] };
     *reserves = amounts.into_iter().map(reserve).collect();
     *guessed = guesses(fleet).into_iter().map(|guess| (guess, Vec::new())).collect();
     let mut asking: Vec<Asking<'_>> = Vec::new();
-    if !left.is_empty() {
-        asking.extend(search.servers(left, best, servers));
-    }
     for Reserve { amount, curves } in reserves {
         let curves = policies.iter().zip(curves);
         asking.extend(curves.map(|(change, curve)| search.curve(*amount, change, curve)));
@@ -141,6 +141,9 @@ pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
         asking.push(search.otherwise(rows, guess, differing));
     }
     search.side_by_side(asking)?;
+    for (policy, change) in policies.iter().enumerate() {
+        fewest.push(search.fewest(rows, policy, change, None)?);
+    }
     Ok(drill)
 }
 

@@ -11,9 +11,11 @@ use sim_core::report::Point;
 use super::against::Difference;
 use super::assumed::Guess;
 use super::changes::Change;
+use super::fewest::{Fewest, Found, Unknown};
 use super::judge::{self, Mark, Objective, Row, failed, share};
-use super::reserve::{Amount, Curve, MoreServers, Reserve};
+use super::reserve::{Amount, Curve, Reserve};
 use super::search::{self, Drill, Help};
+use super::summary::{self, Step};
 use crate::answer::layers;
 use crate::answer::summary::{CHANGE_LEAST, moves};
 use crate::comparison::{FIRST_TOKEN, usual};
@@ -33,17 +35,22 @@ impl Mark {
 }
 
 pub fn text(drill: &Drill) -> String {
-    let mut text =
-        format!("{}\n{}", answer(drill), careful(drill.guesses.iter().map(|(guess, _)| guess)));
+    let guessed = careful(drill.guesses.iter().map(|(guess, _)| guess));
+    let mut text = format!("{}{guessed}", summary::text(drill));
     let _ = writeln!(
         text,
         "\n{}\n{}",
         accidents(drill).trim_fmt(),
         legend(&drill.objective, &drill.rows[0].points[0])
     );
-    for paragraph in
-        [lines(drill), causes(drill), forgotten(drill), reserves(drill), guesses(drill)]
-    {
+    for paragraph in [
+        lines(drill),
+        causes(drill),
+        forgotten(drill),
+        reserves(drill),
+        servers(drill),
+        guesses(drill, true),
+    ] {
         if !paragraph.is_empty() {
             let _ = write!(text, "\n{paragraph}");
         }
@@ -101,43 +108,28 @@ pub fn differences(
     text
 }
 
-/// ``2 of 14 accidents break the objective. `balance random` cures both, and makes none worse.``
-pub fn answer(drill: &Drill) -> String {
-    let broken = drill.broken(0);
-    let all = drill.rows.len();
-    let calm = &drill.rows[0].points[0];
-    let is_sick = broken.contains(&0) || !calm.is_steady();
-    let text = match broken.len() {
-        _ if is_sick => {
-            let what = if calm.is_steady() { judge::figures(calm) } else { calm.status() };
-            format!("The fleet does badly while nothing happens ({what}).")
-        }
-        0 => format!("None of {all} accidents breaks the objective."),
-        1 => format!("1 of {all} accidents breaks the objective."),
-        count => format!("{count} of {all} accidents break the objective."),
-    };
-    if broken.is_empty() {
-        return text;
-    }
+/// `It cures 2 of the 3 accidents that break the objective, and makes none worse.`: the best line.
+pub fn verdict(drill: &Drill) -> String {
+    let broken = drill.broken(0).len();
+    let all = format!("{broken} accidents that break the objective");
     let Some(best) = drill.help.first() else {
         let tried = match drill.tried {
             0 => "No change of the configuration is known that could help".to_owned(),
             1 => "The change of the configuration that was tried does not help".to_owned(),
             tried => format!("None of {tried} changes of the configuration helps"),
         };
-        return format!("{text} {tried}.");
+        let others = if broken > 1 { format!(" in the {all}") } else { String::new() };
+        return format!("{tried}{others}.");
     };
-    let cured = match (best.cured.len(), broken.len()) {
-        (0, _) => String::new(),
-        (1, 1) => " cures it".to_owned(),
-        (2, 2) => " cures both".to_owned(),
-        (cured, all) if cured == all => format!(" cures all {all}"),
-        (cured, _) => format!(" cures {cured} of them"),
+    let of_all = |count: usize| match count {
+        _ if broken == 1 => "the only accident that breaks the objective".to_owned(),
+        count if count == broken => format!("all {all}"),
+        count => format!("{count} of the {all}"),
     };
-    let eased = match best.eased.len() {
-        0 => String::new(),
-        eased if cured.is_empty() => format!(" eases {eased} of them"),
-        eased => format!(" and eases {eased}"),
+    let helps = match (best.cured.len(), best.eased.len()) {
+        (0, eased) => format!("eases {}", of_all(eased)),
+        (cured, 0) => format!("cures {}", of_all(cured)),
+        (cured, eased) => format!("cures {} and eases {eased}", of_all(cured)),
     };
     let lowers = |reserve: &Reserve| {
         reserve.curves.get(1).is_some_and(|with| with.holds < reserve.curves[0].holds)
@@ -157,7 +149,7 @@ pub fn answer(drill: &Drill) -> String {
         let risk = other.change.repeats().map_or_else(String::new, |risk| format!(", but {risk}"));
         format!(" {} cures {}{risk}.", letter(policy), other.cured.len())
     });
-    format!("{text} `{}`{cured}{eased}{costs}.{careful}{more}", best.change.brief())
+    format!("This change (A) {helps}{costs}.{careful}{more}")
 }
 
 /// That the answer rests on guesses, if so, and what is to be found out.
@@ -177,15 +169,6 @@ pub fn figures(objective: &Objective, point: &Point) -> [String; 3] {
         ns => format!("{:.0} s", seconds(ns).ceil()),
     };
     [share(failed(point)), judge::p99(point), trouble]
-}
-
-/// `30 % of the requests fail today, and 0.3 % with A`
-pub fn compared(drill: &Drill, row: usize) -> String {
-    let points = &drill.rows[row].points;
-    let with = points.get(1).map(|point| {
-        format!("; with `{}` {}", drill.help[0].change.brief(), judge::figures(point))
-    });
-    format!("Today {}{}.", judge::figures(&points[0]), with.unwrap_or_default())
 }
 
 /// What the figures of the table mean.
@@ -226,7 +209,7 @@ fn cell(objective: &Objective, point: &Point) -> String {
 fn accidents(drill: &Drill) -> Table {
     let heads = (1..=drill.help.len()).map(|policy| format!("with {}", letter(policy)));
     let mut table = table(std::iter::once("today".to_owned()).chain(heads));
-    for row in &drill.rows {
+    for row in drill.worst_first() {
         let cells = row.points.iter().map(|point| cell(&drill.objective, point));
         table.add_row(std::iter::once(row.accident.name.clone()).chain(cells));
     }
@@ -258,11 +241,12 @@ pub fn effects(drill: &Drill, policy: usize) -> Vec<(&'static str, String)> {
 
 /// The lines of a change, place by place.
 pub fn paste(policy: usize, change: &Change) -> String {
-    let places = change.places().map(|(place, lines)| {
-        let lines = lines.iter().map(|line| format!("       {line}\n"));
-        format!("     {place}\n{}", lines.collect::<String>())
-    });
-    format!("  {}  {}", letter(policy), places.collect::<String>().trim_start())
+    pasted(policy, &summary::steps(None, change))
+}
+
+fn pasted(policy: usize, steps: &[Step]) -> String {
+    let steps: String = steps.iter().map(|step| step.text("     ")).collect();
+    format!("  {}  {}", letter(policy), steps.trim_start())
 }
 
 /// Nothing without lines.
@@ -276,7 +260,7 @@ fn lines(drill: &Drill) -> String {
     let line = |(policy, Help { change, .. }): (usize, &Help)| {
         let effects = effects(drill, policy).into_iter();
         let effects = effects.map(|(what, text)| format!("     {what}: {text}\n"));
-        paste(policy, change) + &effects.collect::<String>()
+        pasted(policy, &summary::steps(drill.file.as_ref(), change)) + &effects.collect::<String>()
     };
     titled("the lines", (1..).zip(&drill.help).map(line))
 }
@@ -308,20 +292,20 @@ fn changed(drill: &Drill, row: usize, policy: usize, sign: f64) -> String {
     format!("{name}: {before}{new}{after} instead of {old}")
 }
 
-/// Why each accident hurts, and whether more servers help where no line does.
+/// Why the accidents hurt, each reason once.
 pub fn causes(drill: &Drill) -> String {
-    let cause = |row: &usize| {
-        let Row { accident, points } = &drill.rows[*row];
+    let mut causes: Vec<(String, Vec<&str>)> = Vec::new();
+    for Row { accident, points } in drill.hurting() {
         let why = layers::why(&points[0]);
-        let servers = drill.servers.as_ref().filter(|servers| servers.rows.contains(row));
-        let servers = servers.map(|MoreServers { own, enough, .. }| {
-            let line = if drill.help.is_empty() { "" } else { "A and " };
-            format!("; with {line}{enough} servers instead of {own} it does not")
-        });
-        let why = why.as_deref().unwrap_or("some requests take longer than the objective allows");
-        format!("  {}: {why}{}\n", accident.name, servers.unwrap_or_default())
-    };
-    titled("why they hurt", drill.broken(0).iter().map(cause))
+        let why =
+            why.unwrap_or_else(|| "some requests take longer than the objective allows".into());
+        match causes.iter_mut().find(|(known, _)| *known == why) {
+            Some((_, names)) => names.push(&accident.name),
+            None => causes.push((why, vec![&accident.name])),
+        }
+    }
+    let cause = |(why, names): (String, Vec<&str>)| format!("  {}: {why}\n", names.join("; "));
+    titled("why they hurt", causes.into_iter().map(cause))
 }
 
 /// What accidents do to sessions, and to what servers remember, with today's policy.
@@ -385,7 +369,28 @@ pub fn reserves(drill: &Drill) -> String {
     titled("reserve until the objective breaks", drill.reserves.iter().map(line))
 }
 
-pub fn guesses(drill: &Drill) -> String {
+/// How few servers are enough with each configuration, and why no fewer are.
+pub fn servers(drill: &Drill) -> String {
+    let line = |(policy, found): (usize, &Result<Fewest, Unknown>)| {
+        let Fewest { enough, too_few, .. } = found.as_ref().ok()?;
+        let with =
+            if policy == 0 { "today".to_owned() } else { format!("with {}", letter(policy)) };
+        let enough = enough.as_ref().map_or("no number".to_owned(), |own| own.count.to_string());
+        let too_few = too_few.as_ref().map(|(accident, Found { count, point })| {
+            let is_closed = point.scenario.workload.closed_loop.is_some();
+            let answers = point.mean("goodput_per_s").filter(|_| is_closed);
+            let answers = answers.map(|own| format!(", {own:.0} answers/s")).unwrap_or_default();
+            format!("; with {count}: {accident}: {}{answers}", judge::figures(point))
+        });
+        let untried = "; fewer would be over 90 % busy, or less than half of today's";
+        Some(format!("  {with}: {enough}{}\n", too_few.as_deref().unwrap_or(untried)))
+    };
+    let title = "fewest servers, with 20 % more traffic but the same peaks; what hurts now must not get worse";
+    titled(title, drill.fewest.iter().enumerate().filter_map(line))
+}
+
+/// `with_keys`: for those who write the scenario.
+pub fn guesses(drill: &Drill, with_keys: bool) -> String {
     let broken = drill.broken(0);
     let line = |(guess, rows): &(Guess, Vec<usize>)| {
         let otherwise = match &guess.otherwise {
@@ -401,7 +406,9 @@ pub fn guesses(drill: &Drill) -> String {
                 format!("; {what} {}", texts.collect::<Vec<_>>().join(", and "))
             }
         };
-        format!("  {}{otherwise}\n", guess.text)
+        let key = Some(guess.key).filter(|key| with_keys && !key.is_empty());
+        let key = key.map_or_else(String::new, |key| format!(" (`{key}`)"));
+        format!("  {}{key}{otherwise}\n", guess.text)
     };
     titled("assumed, since the file does not say it", drill.guesses.iter().map(line))
 }

@@ -12,7 +12,7 @@ use sim_core::config::Scenario;
 use sim_core::report::Point;
 
 use super::{MakeFilm, PAGE_MAX, PLAYER, STAGE, document, escape};
-use crate::drill::{Drill, Fleet, Help, Row, text};
+use crate::drill::{Drill, Fleet, Help, Row, summary, text};
 use crate::output::number::{count, counted};
 
 /// Writes the page: whole, or not at all.
@@ -27,16 +27,14 @@ pub fn write_drill(
     let servers = counted(fleet.scenario.configured_count().into(), "server");
     let nodes = counted(nodes.count.into(), "load balancer");
     let rate = fleet.scenario.offered_per_s().map(|rate| format!(", {} requests/s", count(rate)));
-    let (title, lead) = title(drill);
     let head = format!(
         "<p class=\"top\"><strong>{}</strong><span>{servers}, {nodes}{}</span><span>today: {}</span></p>\n\
-         <h1>{}</h1>\n<p class=\"lead\">{} {}</p>\n{}{}{}",
+         {}{}{}{}{}",
         escape(name),
         rate.unwrap_or_default(),
         escape(&fleet.today.line),
-        code(&title),
-        code(&lead),
-        code(&text::careful(drill.guesses.iter().map(|(guess, _)| guess))),
+        lead(drill),
+        hurting(drill),
         lines(drill),
         table(drill),
         notes(drill),
@@ -52,11 +50,56 @@ pub fn write_drill(
     write_whole(file, |file| file.write_all(page.as_bytes()))
 }
 
-/// The first sentence, and the others.
-fn title(drill: &Drill) -> (String, String) {
-    let answer = text::answer(drill);
-    let (title, rest) = answer.split_once(". ").unwrap_or((answer.trim_end_matches('.'), ""));
-    (format!("{title}."), rest.to_owned())
+/// For somebody who decides: the three sentences, without lines of configuration and percentiles.
+fn lead(drill: &Drill) -> String {
+    let worst = drill.hurting().next().filter(|_| !drill.is_sick());
+    let orders = worst.map(|_| "Orders, logins and page views are all hit alike.".to_owned());
+    let mends = worst.and(drill.help.first()).map(|best| {
+        let cured = best.cured.len() as u64;
+        let hurting = counted(drill.broken(0).len() as u64, "accident");
+        let costs = match best.costs.len() {
+            0 => "none".to_owned(),
+            costs => counted(costs as u64, "other"),
+        };
+        let (eased, careful) = (best.eased.len(), best.change.careful());
+        let eased = if eased > 0 { format!(", eases {eased}") } else { String::new() };
+        format!(
+            "Of the {hurting} that your customers would notice, one change of the configuration prevents {cured}{eased}, and it makes {costs} worse.{careful}"
+        )
+    });
+    let mends = mends.or_else(|| summary::outcome(drill));
+    let first = [orders, mends].into_iter().flatten().collect::<Vec<_>>().join(" ");
+    let guessed = text::careful(drill.guesses.iter().map(|(guess, _)| guess));
+    let all = [Some(first), summary::traffic(drill), summary::servers(drill), Some(guessed)];
+    let all = all.into_iter().flatten().filter(|text| !text.is_empty());
+    let all = all.map(|text| format!("<p class=\"lead\">{}</p>\n", code(&text)));
+    format!("<h1>{}</h1>\n{}", code(&summary::worst(drill)), all.collect::<String>())
+}
+
+/// What clients notice in each accident that hurts, today or with the best line.
+fn hurting(drill: &Drill) -> String {
+    let policies = 1 + drill.help.len().min(1);
+    let costs = drill.help.first().into_iter().flat_map(|best| &best.costs);
+    let broken = drill.broken(0);
+    let costs = costs.filter(|row| !broken.contains(row)).map(|row| &drill.rows[*row]);
+    let row = |Row { accident, points }: &Row| {
+        let cell = |point: &Point| {
+            let class = drill.objective.mark(point).word();
+            format!("<td class=\"{class}\">{}</td>", escape(&summary::felt(drill, point)))
+        };
+        let cells: String = points[..policies].iter().map(cell).collect();
+        format!("<tr><th scope=\"row\">{}</th>{cells}</tr>\n", escape(&accident.name))
+    };
+    let rows: String = drill.hurting().chain(costs).map(row).collect();
+    if rows.is_empty() {
+        return rows;
+    }
+    let heads = ["<th scope=\"col\">today</th>", "<th scope=\"col\">with the change</th>"];
+    format!(
+        "<section><h2>What customers would notice</h2>\n<table class=\"accidents felt\"><thead><tr><th></th>{}</tr></thead>\n\
+         <tbody>{rows}</tbody></table></section>\n",
+        heads[..policies].concat()
+    )
 }
 
 /// Escapes a text; what stands between backticks is code.
@@ -74,8 +117,8 @@ fn lines(drill: &Drill) -> String {
         let effects = text::effects(drill, policy).into_iter();
         let effects =
             effects.map(|(what, text)| format!("<dt>{what}</dt><dd>{}</dd>", escape(&text)));
-        let places = help.change.places().map(|(place, lines)| {
-            format!("<p>{}</p>\n<pre>{}</pre>\n", code(place), escape(&lines.join("\n")))
+        let places = summary::steps(drill.file.as_ref(), &help.change).into_iter().map(|step| {
+            format!("<p>{}</p>\n<pre>{}</pre>\n", code(&step.what), escape(&step.lines.join("\n")))
         });
         format!(
             "<h3>{}</h3>\n{}<dl>{}</dl>\n",
@@ -88,7 +131,8 @@ fn lines(drill: &Drill) -> String {
     if lines.is_empty() {
         return lines;
     }
-    format!("<section><h2>What helps</h2>\n{lines}</section>\n")
+    let reload = summary::reload(drill).map(|text| format!("<p>{}</p>\n", code(&text)));
+    format!("<section><h2>What helps</h2>\n{}{lines}</section>\n", reload.unwrap_or_default())
 }
 
 fn table(drill: &Drill) -> String {
@@ -116,21 +160,20 @@ fn table(drill: &Drill) -> String {
         code(&text::legend(&drill.objective, &drill.rows[0].points[0])).replace('\n', "<br>"),
         heads.collect::<String>(),
         units.repeat(1 + drill.help.len()),
-        drill.rows.iter().map(row).collect::<String>()
+        drill.worst_first().map(row).collect::<String>()
     )
 }
 
 fn notes(drill: &Drill) -> String {
     let section = |text: String| {
         let (title, text) = text.split_once('\n')?;
-        let mut title = title.to_owned();
-        title[..1].make_ascii_uppercase();
+        let title = summary::capital(title);
         Some(format!(
             "<section><h2>{title}</h2>\n<p class=\"notes\">{}</p></section>\n",
             code(text.trim_end())
         ))
     };
-    [text::causes(drill), text::reserves(drill), text::guesses(drill)]
+    [text::causes(drill), text::reserves(drill), text::servers(drill), text::guesses(drill, false)]
         .into_iter()
         .filter_map(section)
         .collect()
@@ -141,8 +184,7 @@ fn films(drill: &Drill, fleet: &Fleet<'_>, make: &MakeFilm<'_>, mut room: usize)
     let best = drill.help.first().map(|help| help.change.clone());
     let policies: Vec<_> = std::iter::once(fleet.today.clone()).chain(best).collect();
     let mut text = String::new();
-    for row in drill.broken(0) {
-        let accident = &drill.rows[row].accident;
+    for Row { accident, points } in drill.hurting() {
         let Ok(scenario) = fleet.scenario(accident, &policies) else { continue };
         let Some(film) = make(&scenario).map(|film| STANDARD.encode(film)) else { continue };
         if film.len() >= room {
@@ -152,12 +194,14 @@ fn films(drill: &Drill, fleet: &Fleet<'_>, make: &MakeFilm<'_>, mut room: usize)
         room -= film.len();
         // A second later they differ.
         let from_s = seconds(scenario.warmup_ns) + 1.0;
+        let felt = |point| summary::felt(drill, point);
+        let with = points.get(1).map(|point| format!(" With the change {}.", felt(point)));
         let _ = write!(
             text,
             "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE} data-from=\"{from_s}\"></div>\
              <script type=\"text/plain\">{film}</script></section>\n",
             escape(&accident.name),
-            code(&text::compared(drill, row)),
+            escape(&format!("Today {}.{}", felt(&points[0]), with.unwrap_or_default())),
         );
     }
     text

@@ -1,14 +1,12 @@
 //! What accidents do to the fleet on the page, and what the film of one needs.
 
-use std::cmp::Reverse;
-
 use serde_json::{Value, json};
 use sim_core::base::time::seconds;
 use sim_core::config::Accident;
 use sim_core::document::overrides::SYSTEM;
 use sim_core::report::Point;
 
-use crate::drill::{Change, Fleet, failed, glance, p99, p99_ms, remedy, share, worst_with};
+use crate::drill::{Change, Fleet, failed, glance, p99, remedy, share, worst_with};
 use crate::output::Failure;
 use crate::scenario::has_any;
 
@@ -18,14 +16,9 @@ const REMOVED: [&str; 3] = [SYSTEM, "chaos", "expect"];
 
 /// How today's policy does in each accident, the worst first.
 pub fn all(fleet: &Fleet<'_>) -> Result<Value, Failure> {
-    let (objective, mut rows) = glance(fleet)?;
-    // Exact enough for a list, and integers have an order.
-    let harm = |point: &Point| {
-        let p99_us = (1e3 * p99_ms(point).unwrap_or_default()) as u64;
-        (objective.mark(point), (1e4 * failed(point)) as u64, p99_us)
-    };
-    rows.sort_by_key(|row| Reverse(harm(&row.points[0])));
-    let row = rows.iter().map(|row| {
+    let (objective, rows) = glance(fleet)?;
+    let row = objective.worst_first(&rows).into_iter().map(|row| {
+        let row = &rows[row];
         let point = &row.points[0];
         json!({
             "name": row.accident.name,

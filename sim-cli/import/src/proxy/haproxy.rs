@@ -18,7 +18,7 @@ pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
     is_section(first).then(|| lines().map(sections))
 }
 
-fn is_section(word: &str) -> bool {
+pub(super) fn is_section(word: &str) -> bool {
     SECTIONS.split(' ').any(|section| section == word)
 }
 

@@ -134,7 +134,9 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
     let count = stated.clamp(if limit("max_replicas").is_some() { least } else { 0 }, most);
     let mut zones = BTreeMap::<&str, u32>::new();
     let slices = objects().filter(|(node, _)| node.text_of("address_type") != "IPv6");
+    let mut machines = BTreeMap::<&str, u32>::new();
     for endpoint in slices.flat_map(|(node, _)| node.items("endpoints")) {
+        *machines.entry(endpoint.text_of("node_name")).or_default() += 1;
         *zones.entry(endpoint.text_of("zone")).or_default() += 1;
     }
     if zones.is_empty() || zones.contains_key("") {
@@ -142,8 +144,10 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
     } else {
         directives.retain(|one| !one.text.starts_with("pod.topology"));
     }
-    directives.push(rollout(workload, zones.values().sum(), &directives));
     read_hooks(&mut directives, workload.line());
+    machines.remove("");
+    let on_node = machines.into_values().max();
+    directives.extend(rollout(workload, zones.values().sum(), on_node, &directives));
     let growth = objects().flat_map(|(node, _)| node.items("spec.behavior.scale_up.policies"));
     directives.extend(growth.flat_map(scale_up));
     let server =
@@ -191,17 +195,37 @@ fn scale_up(policy: Node<'_>) -> [Directive; 2] {
     texts.map(|text| Directive { line: policy.line(), text })
 }
 
-/// The accident that a new version is: how many pods are new, and how many are missing meanwhile.
-fn rollout(workload: Node<'_>, count: u32, directives: &[Directive]) -> Directive {
+/// So many of all pods: `3` or `25%`.
+fn part_of(count: u32, text: &str, round: fn(f64) -> f64) -> Option<u32> {
+    let share = text.strip_suffix('%').and_then(|share| share.parse::<f64>().ok());
+    share.map(|share| round(share * f64::from(count) / 100.0) as u32).or(text.parse().ok())
+}
+
+/// How many pods a PodDisruptionBudget lets go at once, and its line.
+fn budget(count: u32, directives: &[Directive]) -> Option<(u32, usize)> {
+    directives.iter().find_map(|Directive { line, text }| {
+        let pods = |key: &str| {
+            part_of(count, rest(text, &format!("PodDisruptionBudget.spec.{key}"))?, f64::ceil)
+        };
+        let left = || pods("min_available").map(|least| count.saturating_sub(least));
+        Some((pods("max_unavailable").or_else(left)?, *line))
+    })
+}
+
+/// The accident that a new version is: how many pods are new, and how many are missing meanwhile. And that of a node that is drained,
+/// if files say how many pods the fullest one has, or how many may go at once.
+fn rollout(
+    workload: Node<'_>,
+    count: u32,
+    on_node: Option<u32>,
+    directives: &[Directive],
+) -> Vec<Directive> {
     let strategy = workload.get("spec.strategy").or(workload.get("spec.update_strategy"));
     let rules = strategy.map(|strategy| strategy.with(&["max_surge", "max_unavailable"]));
     let usual = if workload.text_of("kind") == "StatefulSet" { "0" } else { "25%" };
     let part = |key: &str, round: fn(f64) -> f64| {
         let text = rules.iter().flatten().map(|rules| rules.text_of(key)).next().unwrap_or("");
-        let text = if text.is_empty() { usual } else { text };
-        let share = text.strip_suffix('%').and_then(|share| share.parse::<f64>().ok());
-        let number = share.map(|share| round(share / 100.0 * f64::from(count)) as u32);
-        number.or(text.parse().ok()).unwrap_or(0)
+        part_of(count, if text.is_empty() { usual } else { text }, round).unwrap_or(0)
     };
     let (surge, missing) = match (part("max_surge", f64::ceil), part("max_unavailable", f64::floor))
     {
@@ -215,13 +239,31 @@ fn rollout(workload: Node<'_>, count: u32, directives: &[Directive]) -> Directiv
         + workload.text_of("spec.min_ready_seconds").parse().unwrap_or(0);
     let every_s = f64::from(ready_s) / f64::from(surge + missing).max(1.0);
     let lasts_s = (every_s * f64::from(count + 1)) as u32 + ready_s;
+    let budget = budget(count, directives);
+    let drain = (count > 1 && (on_node.is_some() || budget.is_some())).then(|| {
+        let pods = on_node.unwrap_or(count / 10).clamp(1, count);
+        let at_once = budget.map_or(pods, |(at_once, _)| at_once.max(1));
+        // The next pod goes when another one is ready.
+        let every_ms = if at_once < pods { 1_000 * ready_s / at_once } else { 1 };
+        format!(
+            ", {{ name = \"a node is drained\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"0..{pods}\", \
+             every = \"{every_ms}ms\", down = \"{ready_s}s\", grace = \"0s\" }} }}] }}",
+            (every_ms.saturating_mul(pods - 1) / 1_000 + 2 * ready_s).min(ROLLOUT_S_MAX)
+        )
+    });
     let text = format!(
         "strategy [{{ name = \"a new version of {}\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"100%\", \
-         every = \"{}ms\", down = \"{ready_s}s\"{}, grace = \"0s\" }} }}] }}]",
+         every = \"{}ms\", down = \"{ready_s}s\"{}, grace = \"0s\" }} }}] }}{}]",
         usable_name(workload.text_of("metadata.name")),
         lasts_s.min(ROLLOUT_S_MAX),
         (every_s * 1e3) as u32 + 1,
         if surge > 0 { format!(", surge = {surge}") } else { String::new() },
+        drain.unwrap_or_default(),
     );
-    Directive { line: strategy.unwrap_or(workload).line(), text }
+    let blocks = budget.filter(|(at_once, _)| *at_once == 0);
+    let blocks = blocks.map(|(_, line)| Directive { line, text: "no_disruption".to_owned() });
+    blocks
+        .into_iter()
+        .chain([Directive { line: strategy.unwrap_or(workload).line(), text }])
+        .collect()
 }

@@ -13,6 +13,7 @@ mod directives; // what they mean
 mod fleet; // a fleet as a scenario
 mod chain; // proxies in front of it
 mod ingress; // of Kubernetes
+pub mod edit; // advice as lines of the file
 
 pub use chain::Configuration;
 pub use fleet::{chosen, guessed, imported, in_front};

@@ -56,6 +56,19 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
     Ok(read(&documents.iter().map(Node).collect::<Vec<_>>()))
 }
 
+/// Whether a text needs no quotes.
+fn is_plain(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "._-+/".contains(c))
+}
+
+/// Keys and their values in one line.
+pub(super) fn table<'k>(entries: impl Iterator<Item = (&'k str, String)>) -> String {
+    let entry = |(key, value)| {
+        if is_plain(key) { format!("{key}: {value}") } else { format!("{key:?}: {value}") }
+    };
+    format!("{{{}}}", entries.map(entry).collect::<Vec<_>>().join(", "))
+}
+
 impl<'t> Node<'t> {
     pub fn line(self) -> usize {
         self.0.span.start.line()
@@ -99,18 +112,14 @@ impl<'t> Node<'t> {
         match self.data() {
             YamlData::Mapping(_) => {
                 let entries = self.entries("").filter(|(key, _)| is_kept(key));
-                let entries =
-                    entries.map(|(key, value)| format!("{key:?}: {}", value.flow(without)));
-                format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
+                table(entries.map(|(key, value)| (key, value.flow(without))))
             }
             YamlData::Sequence(_) => {
                 let items = self.items("").map(|item| item.flow(without));
                 format!("[{}]", items.collect::<Vec<_>>().join(", "))
             }
             // Numbers and truth values have no quotes.
-            YamlData::Representation(text, ScalarStyle::Plain, _)
-                if text.chars().all(|c| c.is_ascii_alphanumeric() || "._-+".contains(c)) =>
-            {
+            YamlData::Representation(text, ScalarStyle::Plain, _) if is_plain(text) => {
                 text.to_string()
             }
             _ => format!("{:?}", self.text()),

@@ -8,13 +8,16 @@ use std::process::Command;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
+use lbsim_import::proxy::{self, edit::Configured};
 use saphyr::{LoadableYamlNode, Yaml};
+use sim_core::config::Scenario;
 use toml::Table;
 
 use super::{CHANGES, Change, changes};
 use crate::drill::fleet::Fleet;
 use crate::drill::judge::Objective;
 use crate::drill::search::{Search, Simulate};
+use crate::drill::summary::{edits, steps};
 use crate::scenario::{Overrides, parse};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drill/changes/proxies");
@@ -205,6 +208,50 @@ fn lines_are_tried_where_they_change_anything() {
         lines.iter().any(|line| line.contains("per_try_timeout: 5s"))
     };
     assert_eq!(["3s", "5s", "6s"].map(repeats), [false, false, true]);
+}
+
+/// Files as people have them, each with finished lines that it must get.
+const OWN: &str = include_str!("own.txt");
+
+/// An import has other settings for them: no pause instead of 1 µs, all servers instead of the others, and as short a wait in the queue.
+const NEARLY: [&str; 3] = ["option redispatch", "proxy_next_upstream error", "timeout connect"];
+
+/// What today's load balancers of a configuration do, or do with a change; and the changes that a drill tries.
+fn meant(file: &str, change: Option<&Change>) -> (Scenario, Vec<Change>) {
+    let fleets = proxy::read(file).expect("a configuration").expect(file);
+    let toml = proxy::imported(&fleets, None).expect(file).scenario();
+    let read = |overrides: &Overrides| parse(&toml, overrides, &|_| Err(String::new()), &|_| None);
+    let simulate: &Simulate<'_> = &|_| Err(String::new().into());
+    let fleet = Fleet::new(&toml, &[], &read, simulate).expect(file);
+    let changes = [change.unwrap_or(&fleet.today).clone()];
+    let scenario = fleet.scenario(&fleet.accidents[0], &changes).expect(file).nameless(0);
+    let search = Search { fleet: &fleet, objective: Objective::default() };
+    (scenario, if change.is_none() { search.candidates() } else { Vec::new() })
+}
+
+/// Goal: who makes the edits that a drill names has the load balancer that it has simulated.
+#[test]
+fn finished_lines_mean_what_was_simulated() {
+    let mut wrong = Vec::new();
+    for case in OWN.split("\n=== ").skip(1) {
+        let (text, expected) = case.split_once("\n--- it gets\n").expect("two parts");
+        let (name, text) = text.split_once('\n').expect("a name");
+        let (today, changes) = meant(text, None);
+        let file = Configured::new(name.to_owned(), text, &today.name).expect(name);
+        let mut told = String::new();
+        for change in &changes {
+            told.extend(steps(Some(&file), change).iter().map(|step| step.text("")));
+            let Some(edits) = edits(Some(&file), change) else { continue };
+            let [edited, simulated] = [meant(&file.with(&edits), None), meant(text, Some(change))]
+                .map(|(own, _)| format!("{:#?}", (own.balancer(0), &own.servers, &own.policies)));
+            let differ = edited.lines().zip(simulated.lines()).find(|(one, other)| one != other);
+            let differ = differ.filter(|_| !NEARLY.iter().any(|own| change.line.starts_with(own)));
+            wrong.extend(differ.map(|lines| format!("{name}, {}: {lines:?}", change.line)));
+        }
+        let missing = expected.split("\n\n").filter(|part| !told.contains(part.trim_end()));
+        wrong.extend(missing.map(|part| format!("{part}\nis not in\n{told}")));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 /// JSON is YAML too.
