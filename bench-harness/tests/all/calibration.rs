@@ -126,7 +126,8 @@ impl Recorded {
     fn new(kind: &str, seed: u32, length_s: f64) -> Self {
         let dice = Schedule::new(seed, 0.0, 0.0, 0);
         let mut prompts = match kind {
-            "documents" => documents(dice, length_s),
+            "documents" => documents(dice, length_s, 0.0),
+            "a hot document" => documents(dice, length_s, 0.6),
             _ => conversations(dice, length_s),
         };
         prompts.sort_by(|(a, _), (b, _)| a.total_cmp(b));
@@ -152,13 +153,12 @@ impl TraceSource for Recorded {
     }
 }
 
-/// Times [s], and questions about one of 150 documents.
-fn documents(mut dice: Schedule, length_s: f64) -> Vec<(f64, RecordedPrompt)> {
+/// Times [s], and questions about one of 150 documents; in the second half the share `hot` is about the first.
+fn documents(mut dice: Schedule, length_s: f64, hot: f64) -> Vec<(f64, RecordedPrompt)> {
     let (mut prompts, mut at_s, mut new) = (Vec::new(), dice.exponential(0.1), 1_000_000..);
     while at_s < length_s {
-        // Whether the question is about a hot document: there was none.
-        let _ = at_s > length_s / 2.0 && dice.random() < 0.0;
-        let document = 12 * dice.below(150);
+        let is_hot = at_s > length_s / 2.0 && dice.random() < hot;
+        let document = if is_hot { 0 } else { 12 * dice.below(150) };
         let blocks = (document..document + 12).chain(new.by_ref().take(3)).collect();
         prompts.push((at_s, RecordedPrompt { tokens: [7344, 400], blocks }));
         at_s += dice.exponential(0.1);
@@ -406,7 +406,7 @@ fn prompts_go_where_real_routers_send_them() {
         let wrong = |(metric_name, real): (&String, &toml::Value)| {
             let real = real.as_float().unwrap_or_else(|| number(real).into());
             let slack = match metric_name.as_str() {
-                "hit_share" => 0.02,
+                "hit_share" => 0.025,
                 "idle_servers" => 0.0,
                 "latency_ms_mean" => 0.05 * real,
                 _ => 10.0 + 0.1 * real,

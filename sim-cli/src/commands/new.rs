@@ -1,13 +1,13 @@
 //! `lbsim new`: a few answers become a scenario file that explains itself.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufRead, IsTerminal, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use lbsim_answers::output::Failure;
 use lbsim_answers::questions::llm::FORM as FORM_OF_LLM;
-use lbsim_answers::questions::{FORM, Form, load};
+use lbsim_answers::questions::{FORM, Form, load, model};
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
 
@@ -42,7 +42,7 @@ pub struct NewArgs {
     /// Ask about servers of a language model
     #[arg(long, conflicts_with_all = ["service", "slots", "behind"])]
     llm: bool,
-    /// The model and its GPUs, or what was measured: prefill=15928/s,step=15.5ms,memory=320000
+    /// The model and its GPUs, "config.json on 2 h100", or what was measured: prefill=15928/s,step=15.5ms,memory=320000
     #[arg(long, value_name = "MODEL")]
     model: Option<String>,
     /// What prompts begin with: a number of documents, and the tokens of each
@@ -148,6 +148,16 @@ fn guesses<const N: usize>(form: &Form<N>, text: &str, missed: &[usize]) -> Stri
     if rows.is_empty() { rows } else { about.to_owned() + &rows }
 }
 
+/// An answer, or what follows from the file of a model that it names.
+fn read(option: &str, answer: &str) -> Result<String, String> {
+    let (path, gpus) = answer.trim().rsplit_once(" on ").unwrap_or((answer.trim(), ""));
+    if option != "--model" || Path::new(path).extension().is_none_or(|end| end != "json") {
+        return Ok(answer.to_owned());
+    }
+    let config = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
+    Ok(format!("estimated for {gpus}, to some 15 %, {}", model::estimate(&config, gpus)?))
+}
+
 /// The answers that are given as options, and those from the terminal, if there is one.
 fn answers<const N: usize>(
     form: &Form<N>,
@@ -156,7 +166,7 @@ fn answers<const N: usize>(
 ) -> Result<[String; N], String> {
     let mut answers = form.examples();
     for (number, [option, example, question]) in form.questions().into_iter().enumerate() {
-        let mut accept = |answer: &str| form.accept(&mut answers, number, answer);
+        let mut accept = |answer: &str| form.accept(&mut answers, number, &read(option, answer)?);
         if let Some(answer) = given[number] {
             accept(answer).map_err(|problem| format!("{option} {answer}: {problem}"))?;
             continue;

@@ -66,6 +66,12 @@ impl Kind<HeartbeatConfig> for Heartbeats {
 }
 
 impl HeartbeatConfig {
+    /// The moments at which servers tell their load to a policy that asks for it every `poll_ns` if there are no heartbeats.
+    pub(super) fn or_polls(&self, poll_ns: Option<Nanos>) -> Self {
+        let polls = |interval_ns| Self { interval_ns, synchronised: true, ..self.clone() };
+        poll_ns.filter(|_| !self.is_on).map_or_else(|| self.clone(), polls)
+    }
+
     fn check(&self, checker: &mut Checker) {
         let longest_ns = self.interval_ns as f64 * (1.0 + self.jitter);
         let message = format_args!(

@@ -80,6 +80,12 @@ impl Scenario {
         1.0 - self.found_share(self.remembered() / f64::from(self.configured_count()).max(1.0))
     }
 
+    /// Share of the requests whose key is in a memory of this size.
+    pub(super) fn held_share(&self, size: u64) -> f64 {
+        let each = self.workload.keys.as_ref().map_or(1.0, |keys| keys.size_mean().max(1e-9));
+        self.found_share(size as f64 / each)
+    }
+
     /// Share of the requests whose key is one of so many that are remembered.
     fn found_share(&self, remembered: f64) -> f64 {
         let Some(keys) = &self.workload.keys else {
@@ -110,7 +116,11 @@ impl Scenario {
     /// How many requests can be read or fetched at once.
     pub fn readers(&self) -> f64 {
         let reads_one = self.servers.iter().any(|group| group.conduct.tokens.is_some());
-        if reads_one { self.configured_count().into() } else { self.slots() as f64 }
+        match self.prefill_servers {
+            0 if reads_one => self.configured_count().into(),
+            0 => self.slots() as f64,
+            readers => readers.into(),
+        }
     }
 
     pub(super) fn check_memory(&self, checker: &mut Checker) {

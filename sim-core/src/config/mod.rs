@@ -60,7 +60,7 @@ pub use memory::*;
 pub use scenario::*;
 pub use sessions::*;
 pub use subset::*;
-pub use systems::{Balancer, FOR_ALL, OF_BALANCERS};
+pub use systems::{Balancer, FOR_ALL, OF_BALANCERS, is_below};
 pub use targets::*;
 pub use tokens::*;
 pub use workload::*;

@@ -56,6 +56,9 @@ settings! {
         "nodes" => nodes: NodesConfig = NodesConfig::default(), Table;
         /// Ids of servers run through the groups in order.
         servers: Vec<ServerGroup> = Vec::new(), server_groups;
+        /// So many servers of a language model, the first ones, only read prompts; the load balancer then selects one of the others
+        /// to write the answer. 0: each does both. More: sooner first tokens, until answers find no room.
+        "prefill_servers" => prefill_servers: u32 = 0, Within("0 to all servers but one", count(..).of("servers"));
         /// Fleets that servers call, from the front to the back.
         behind: Vec<FleetBehind> = Vec::new(), fleet_key;
         "workload" => workload: WorkloadConfig = WorkloadConfig::default(), Table, "required";
@@ -425,11 +428,14 @@ impl Scenario {
                 checker.check(is_name, "", &[], message);
                 let message = "routes requests by their keys, and they have none; \
                                help: add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]";
-                let has_keys = !policy.needs().keys || self.workload.has_keys();
+                let needs = policy.needs();
+                let has_prompts = needs.prompts && self.workload.tokens.is_some();
+                let has_keys = !needs.keys || has_prompts || self.workload.has_keys();
                 checker.check(has_keys, "", &["workload"], message);
                 let message = "uses what servers report with heartbeats, and they are off; \
                                help: leave out heartbeat = \"off\"";
-                let hears = self.heartbeat.is_on || policy.needs().notes != Some(Notice::Heartbeats);
+                let is_told = self.heartbeat.is_on || needs.poll_ns.is_some();
+                let hears = is_told || needs.notes != Some(Notice::Heartbeats);
                 checker.check(hears, "", &["heartbeat"], message);
                 policy.clone().keys(&mut Keys::Check(checker));
                 policy.check(checker);

@@ -1,14 +1,15 @@
 //! `[servers.N.tokens]` and `workload.tokens`: servers of a language model, whose time follows from the tokens.
 
-use super::{Conduct, Scenario, ServerGroup, WorkloadConfig};
+use super::{Avoid, Conduct, OnNoServer, Scenario, ServerGroup, WorkloadConfig};
 use crate::document::prelude::*;
 use crate::model::distribution::{ServiceDistribution, ServiceSampler};
 use crate::model::distribution_settings::Moments;
 use crate::model::key_parts::{KeyParts, KeysConfig, RecordedPrompt};
+use crate::policy::view::sets::ZoneRule;
 
 settings! {
     /// A server of a language model, such as vLLM. It reads one prompt at a time, as far as it does not remember it, and
-    /// meanwhile writes nothing. Then all requests in service get a token in each step. `capacity` is the most requests in
+    /// meanwhile writes little. Then all requests in service get a token in each step. `capacity` is the most requests in
     /// service (vLLM: max_num_seqs), and memory.size how many tokens fit into the GPU.
     #[derive(Copy)]
     pub struct TokensConfig {
@@ -18,6 +19,16 @@ settings! {
         "step" => step_ns: f64 = 15.5e6, POSITIVE_TIME, "required";
         /// What a step takes longer for each thousand tokens that its requests have in memory. Shorter: long prompts cost less.
         "context" => context_ns: f64 = 40e3, TIME;
+        "offload" => offload: Option<Offload> = None, optional(Table);
+    }
+
+    /// A KV cache in main memory, as with LMCache or vLLM's --kv-offloading-size. It has a copy of each prompt that the server reads.
+    #[derive(Copy)]
+    pub struct Offload {
+        /// Tokens that fit into main memory. More: fewer prompts are read again.
+        "size" => size: u64 = 1_000_000, whole(1..).of("tokens"), "required";
+        /// Tokens that come back into the GPU in a time: the bandwidth over the bytes of a token. Higher: sooner first tokens.
+        "load" => load_per_s: f64 = 200_000.0, Rate("tokens", "tokens/time", "1/s to 1e9/s", at_least(1.0).to(1e9)), "required";
     }
 
     /// Lengths of prompts and answers.
@@ -90,12 +101,18 @@ impl Scenario {
         let unshared = own + said + self.missing_share() * common;
         // Who had the last question remembers what was said.
         let read = unshared - said / f64::from(self.configured_count()).max(1.0);
+        let offloaded = tokens.offload.map_or(0.0, |offload| self.held_share(offload.size));
+        let read = read - common * (offloaded + self.missing_share() - 1.0).max(0.0);
         let size = group.conduct.memory.as_ref().map_or(f64::INFINITY, |memory| memory.size as f64);
         let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.capacity.into());
         let context = in_service * (common + said + own + output / 2.0) / 1e3;
         let step_ns = tokens.step_ns + tokens.context_ns * context;
         let reading_ns = read / tokens.prefill_per_s * 1e9;
-        group.speed * 1e9 / (reading_ns + output * step_ns / in_service)
+        let writing_ns = output * step_ns / in_service;
+        // Where they are apart, the slower part decides.
+        let readers = f64::from(self.prefill_servers) / f64::from(self.configured_count());
+        let apart_ns = (reading_ns / readers).max(writing_ns / (1.0 - readers));
+        group.speed * 1e9 / if readers > 0.0 { apart_ns } else { reading_ns + writing_ns }
     }
 
     /// How long a server that does nothing else takes for an answer [ns].
@@ -104,7 +121,34 @@ impl Scenario {
         f64::from(prompt) / tokens.prefill_per_s * 1e9 + f64::from(output) * tokens.step_ns
     }
 
+    fn check_prefill_servers(&self, checker: &mut Checker) {
+        let (key, attempts) = ("prefill_servers", &self.workload.attempts);
+        let message = "is for servers of a language model; help: leave it out";
+        checker.check(self.workload.tokens.is_some(), key, &[], message);
+        let most = self.configured_count().saturating_sub(1);
+        let message = format_args!("leaves no server to write answers; allowed: 0 to {most}");
+        checker.check(self.prefill_servers <= most, key, &["servers"], message);
+        for (other, is_there) in [
+            ("sticky", self.sticky.is_some()),
+            ("zones", self.zones != ZoneRule::All),
+            ("servers.N.priority", self.has_tiers()),
+            ("workload.hedge", attempts.hedge.is_some()),
+            ("workload.connections", attempts.connections.is_some()),
+            ("workload.retries.avoid = \"others\"", attempts.retries.avoid == Avoid::Others),
+            ("on_no_server = \"least_bad\"", self.health.on_no_server == OnNoServer::LeastBad),
+        ] {
+            let message = format_args!(
+                "needs a router that selects both servers of each request, and does not go with `{other}`; \
+                 help: take a policy such as `dynamo`, or leave that out"
+            );
+            checker.check(!is_there, key, &[], message);
+        }
+    }
+
     pub(super) fn check_tokens(&self, checker: &mut Checker) {
+        if self.prefill_servers > 0 {
+            self.check_prefill_servers(checker);
+        }
         let has_tokens = self.all_groups().any(|group| group.conduct.tokens.is_some());
         let message = "say how long prompts and answers are, and no server counts tokens; \
                        help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]";

@@ -41,7 +41,10 @@ fn beat(setup: &Setup, quantum: u64, shard: Shard<'_>) {
         let stream = &mut streams[server as usize];
         let snapshot = servers.snapshot(setup, server, now_ns);
         if snapshot.up {
-            servers.reported[server as usize] = quantum as u32;
+            // A poll tells of load, not of health.
+            if setup.heartbeat.is_on {
+                servers.reported[server as usize] = quantum as u32;
+            }
             let mut report = snapshot.report(id, quantum);
             let mut misreport = misreports.of(id);
             if let Some(misreport) = &mut misreport {
@@ -51,7 +54,9 @@ fn beat(setup: &Setup, quantum: u64, shard: Shard<'_>) {
                 to_all.pending.push(arrival, report);
             } else {
                 send(setup, id, quantum, stream, misreport, |node, arrival| {
-                    to_one.pending.push(arrival, (node, report));
+                    if setup.heartbeat.is_on {
+                        to_one.pending.push(arrival, (node, report));
+                    }
                     if has_signals {
                         let (server, mut cx) = servers.event(setup, server, now_ns, responses);
                         server.tell_with_heartbeat(&mut cx, node, arrival * setup.ticks.quantum_ns);

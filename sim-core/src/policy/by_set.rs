@@ -1,5 +1,5 @@
-//! Any policy over servers in several sets: priority levels or zones. The set of a request is drawn by the shares of
-//! [`super::view::sets`], and each set has its own policy.
+//! Any policy over servers in several sets: priority levels, zones, or prefill and decode. The set of a request is drawn by the
+//! shares of [`super::view::sets`], and each set has its own policy.
 //!
 //! Healthy servers are those available to the load balancer. Shares are updated at the first selection of every control
 //! interval, O(servers). If the policy of the drawn set finds no server, none is selected, as in Envoy. But NGINX looks for
@@ -68,15 +68,22 @@ impl BySet {
         // Some may be empty.
         let (count, home) = match &sets.rule {
             SetRule::Zones(_, zones) => (zones.names.len(), zones.of_nodes[node.0 as usize].into()),
-            SetRule::Tiers { .. } => {
+            SetRule::Tiers { .. } | SetRule::Roles => {
                 (sets.of.iter().max().map_or(0, |&last| usize::from(last) + 1), 0)
             }
+        };
+        let build = |set| {
+            let mut policy = fleet.policy.build(fleet, node, stream);
+            if matches!(sets.rule, SetRule::Roles) {
+                policy.ask_for_decoder(set > 0);
+            }
+            policy
         };
         Self {
             sets: sets.clone(),
             home,
             borrowed: Borrowed::default(),
-            policies: (0..count).map(|_| fleet.policy.build(fleet, node, stream)).collect(),
+            policies: (0..count).map(build).collect(),
             shares: vec![Share::default(); count],
             pools: vec![Pool::default(); count],
             changes: vec![0; count],
@@ -132,6 +139,7 @@ impl BySet {
                 return share_out(states, *overprovisioning, *panic);
             }
             SetRule::Zones(rule, zones) => (rule, zones),
+            SetRule::Roles => return vec![Share::default(); states.len()],
         };
         if let ZoneRule::LoadBand { low, high } = *rule {
             let own = self.pools[self.home].members.iter().copied();
@@ -183,7 +191,9 @@ impl Policy for BySet {
         });
         // `left` may stay positive by a rounding error.
         let last = || self.shares.iter().rposition(|share| share.share > 0.0);
-        self.newest = drawn.or_else(last)?;
+        if !matches!(self.sets.rule, SetRule::Roles) {
+            self.newest = drawn.or_else(last)?;
+        }
         loop {
             let newest = self.newest(candidates);
             let selected = newest.and_then(|(policy, within)| policy.choose(&within, stream));
@@ -214,6 +224,10 @@ impl Policy for BySet {
 
     fn ask(&mut self, prompt: u64) {
         self.policies.iter_mut().for_each(|policy| policy.ask(prompt));
+    }
+
+    fn ask_for_decoder(&mut self, decodes: bool) {
+        self.newest = decodes.into();
     }
 
     fn on_prompt(&mut self, server: ServerId, prompt: u64, begins: bool) {

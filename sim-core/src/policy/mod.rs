@@ -138,7 +138,11 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     /// For policies with [`Needs::prompts`]: what the next selection is for, as demand bits for [`Fleet::parts`].
     fn ask(&mut self, _prompt: u64) {}
 
-    /// For the same policies: a request begins (`true`) or ends to be at a server.
+    /// Where some servers only read prompts: whether the next selections are among the others. The policy of each of the two
+    /// sets is told once.
+    fn ask_for_decoder(&mut self, _: bool) {}
+
+    /// For policies with [`Needs::prompts`]: a request begins (`true`) or ends to be at a server.
     fn on_prompt(&mut self, _: ServerId, _prompt: u64, _begins: bool) {}
 
     /// For policies with [`Needs::probes`], after the first attempt of each request: adds the servers to probe

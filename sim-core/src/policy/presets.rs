@@ -65,9 +65,15 @@ pub static PRESETS: LazyLock<Vec<Preset>> =
 
 pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
     let mut systems: Vec<System> = Vec::new();
-    for (name, settings) in sections(include_str!("systems.toml")) {
+    for (name, mut settings) in sections(include_str!("systems.toml")) {
         match name.split_once('.') {
-            None => systems.push(System::new(name, settings)),
+            None => {
+                let like = take(&mut settings, "like");
+                let like = systems.iter().filter(|system| system.name == like);
+                let same = like.flat_map(|system| &system.settings).copied();
+                let same = same.filter(|one| settings.iter().all(|own| own.key != one.key));
+                systems.push(System::new(name, [settings.clone(), same.collect()].concat()));
+            }
             Some((_, level)) => {
                 let system = systems.last_mut().expect("a level follows its system");
                 let index = ["usual", "plain", "checks"].iter().position(|name| *name == level);

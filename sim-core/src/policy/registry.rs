@@ -17,6 +17,8 @@ pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, Setting, System
 pub struct Needs {
     /// Load signals that servers send by themselves.
     pub notes: Option<Notice>,
+    /// Where there are no heartbeats, load balancers ask for the same signals so often [ns].
+    pub poll_ns: Option<Nanos>,
     /// Load signals with responses.
     pub feedback: bool,
     /// Probes: see [`super::Policy::probes`].

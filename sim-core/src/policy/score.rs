@@ -37,8 +37,11 @@ settings! {
     #[derive(Copy)]
     pub struct ScoreConfig {
         .. weights: ScoreWeights = ScoreWeights::default();
-        /// best: the highest sum, ties at random. weighted: by chance, in proportion to the sums.
-        "pick" => draws: bool = false, Words(&[("best", false), ("weighted", true)]);
+        /// best: the highest sum, ties at random. weighted: by chance, in proportion to the sums. two: the better of two that are
+        /// drawn.
+        "pick" => pick: Pick = Pick::Best, OneOf;
+        /// Without heartbeats: how often the load balancer asks all servers for what they report. Longer: herds.
+        "poll" => poll_ns: Nanos = 50 * MILLISECOND, POSITIVE_TIME;
         /// relative: values from 0 to 1. raw: the lowest sum of weights times amounts wins.
         "scale" => is_raw: bool = false, Words(&[("relative", false), ("raw", true)]);
         /// Only servers that probably remember at least this share of the request, if there are any. Higher: more of it is
@@ -50,13 +53,20 @@ settings! {
         "knows" => hears: bool = false, KNOWS;
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
+
+    #[derive(Copy, Eq)]
+    pub enum Pick {
+        "best" => Best;
+        "weighted" => Weighted;
+        "two" => Two;
+    }
 }
 
 impl Parameters for ScoreConfig {
     fn check(&self, checker: &mut Checker) {
         let message = "draws in proportion to sums, and raw ones are better the lower they are; \
                        help: leave out scale = \"raw\"";
-        checker.check(!(self.draws && self.is_raw), "pick", &["scale"], message);
+        checker.check(!(self.pick == Pick::Weighted && self.is_raw), "pick", &["scale"], message);
     }
 
     fn needs(&self) -> Needs {
@@ -66,7 +76,8 @@ impl Parameters for ScoreConfig {
         let notes = (queue + running + memory > 0.0).then_some(Notice::Heartbeats);
         let listeners = if self.hears { Listeners::All } else { Listeners::Sender };
         let memory = (self.hears || prefill > 0.0).then_some(listeners);
-        Needs { keys: knows_prompts, prompts: knows_prompts, notes, memory, ..Needs::default() }
+        let (keys, poll_ns) = (knows_prompts, notes.map(|_| self.poll_ns));
+        Needs { keys, prompts: keys, notes, poll_ns, memory, ..Needs::default() }
     }
 
     fn growth(&self) -> Growth {
@@ -145,12 +156,15 @@ impl Score {
 
 impl Policy for Score {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let ScoreConfig { weights, draws, only_above, capacity_gate, .. } = self.config;
+        let ScoreConfig { weights, pick, only_above, capacity_gate, .. } = self.config;
         let prompt = self.prompt;
         self.scores.clear();
         self.scores.extend(candidates.eligible(capacity_gate).map(|server| (server, 0.0)));
         if only_above > 0.0 {
             self.narrow(prompt);
+        }
+        while pick == Pick::Two && self.scores.len() > 2 {
+            self.scores.swap_remove(below(stream, self.scores.len() as u32) as usize);
         }
         for (server, score) in &mut self.scores {
             // Shares count as they are.
@@ -166,7 +180,9 @@ impl Policy for Score {
         self.add(weights.prefill, |score, server| score.prompts.to_read(server, prompt) as f64);
         self.add(weights.context, |score, server| score.prompts.in_use(server, prompt) as f64);
         self.add(weights.latency, |_, server| candidates.state(server).latency_ns.into());
-        if draws && let Some(server) = draw_weighted(self.scores.iter().copied(), stream) {
+        if pick == Pick::Weighted
+            && let Some(server) = draw_weighted(self.scores.iter().copied(), stream)
+        {
             return Some(ServerId(server));
         }
         let best = self.scores.iter().map(|(_, score)| *score).reduce(f64::max)?;
@@ -187,6 +203,12 @@ impl Policy for Score {
 
     fn ask(&mut self, prompt: u64) {
         self.prompt = prompt;
+    }
+
+    /// As Dynamo's routers: nothing is read where answers are written, and nothing stays where prompts are read.
+    fn ask_for_decoder(&mut self, decodes: bool) {
+        let ScoreWeights { prefill, context, .. } = &mut self.config.weights;
+        *(if decodes { prefill } else { context }) = 0.0;
     }
 
     fn on_prompt(&mut self, server: ServerId, prompt: u64, begins: bool) {

@@ -3,7 +3,9 @@
 use super::results::Point;
 use super::stability::{BUSY, Verdict};
 use crate::base::time::seconds;
-use crate::config::{Avoid, Balancer, Fault, HealthConfig, PolicyConfig, Scenario, ServerGroup};
+use crate::config::{
+    Avoid, Balancer, Fault, FaultKind, HealthConfig, PRESETS, PolicyConfig, Scenario, ServerGroup,
+};
 use crate::messages::load_signal::Listeners;
 use crate::model::result::{Counts, Outcome};
 
@@ -205,7 +207,10 @@ impl Point {
         let scenario = &self.scenario;
         let has_reports = scenario.balancer(self.index).has_reports;
         let may_herd = scenario.nodes.count > 1 && has_reports && selects_by_reports;
-        let forgetful = self.read_again().map(|_| Cause::FORGETFUL);
+        // Who never follows prompts reads no more of them again because a server is slow.
+        let is_slow = |fault: &Fault| matches!(fault.kind, FaultKind::Slow { .. });
+        let is_other = scenario.faults.iter().any(is_slow) && !self.config().needs().prompts;
+        let forgetful = self.read_again().filter(|_| !is_other).map(|_| Cause::FORGETFUL);
         let window = scenario.window();
         let window_s = seconds(window.end - window.start);
         let knowledge = Knowledge { has_reports, may_herd, forgetful, window_s };
@@ -247,9 +252,31 @@ impl Point {
                 "while one server has many more requests than another, all of them go where least are, whoever knows the prompt: \
                  take out sooner what hangs, or raise `difference`"
             }
+            _ if let Some(own) = self.follower().filter(|_| !needs.prompts) => {
+                &format!("a policy that follows prompts or keys helps, such as `{own}`")
+            }
             _ => otherwise,
         };
         format!("servers remember little: {percent} % of {what} read again; {helps}")
+    }
+
+    /// A policy of the same system that follows prompts.
+    fn follower(&self) -> Option<&'static str> {
+        let (system, _) = self.config().system()?;
+        let follows =
+            |name: &&str| PolicyConfig::called(name).is_some_and(|own| own.needs().prompts);
+        PRESETS
+            .iter()
+            .map(|own| own.name)
+            .filter(|name| name.starts_with(system.name))
+            .find(follows)
+    }
+
+    /// Share of the answers that do not keep `workload.goals`; `None` without any.
+    pub fn late_share(&self) -> Option<f64> {
+        let window = self.scenario.workload.goals.map(|_| self.scenario.window())?;
+        let in_time = self.mean("goodput_per_s")? * seconds(window.end - window.start);
+        Some(1.0 - in_time / self.mean("ok")?)
     }
 
     /// How many requests load balancers together give a server at once, if they leave it idle.

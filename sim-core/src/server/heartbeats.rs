@@ -34,7 +34,7 @@ impl Heartbeats {
         let streams = (0..len).map(|server| {
             let mut stream = setup.server_stream(Purpose::Heartbeat, ServerId(first + server));
             let at_ns = first_due_ns(setup, &mut stream);
-            if setup.heartbeat.is_on {
+            if setup.heartbeat.is_on || setup.needs.poll_ns.is_some() {
                 due.push(quantum_after(setup, at_ns, 0), (server, at_ns));
             }
             stream

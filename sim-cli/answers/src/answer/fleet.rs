@@ -50,7 +50,7 @@ pub fn summary(scenario: &Scenario) -> String {
     });
     let has_own = scenario.policies.iter().any(|policy| policy.system().is_none());
     let heartbeats = if !has_own {
-        "none: real systems get no reports from servers".to_owned()
+        "none: servers send none to real systems".to_owned()
     } else if heartbeat.is_on {
         let late = scenario.too_old_ns(&scenario.network.server_node).map(|oldest_ns| {
             let oldest = duration(oldest_ns);
@@ -145,9 +145,14 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
         |q| latencies.as_ref().and_then(|all| all.quantile_ns(q)).map(|ns| rounded(ns as f64));
     let times = match (quantile(0.5), quantile(0.99)) {
         _ if let Some(tokens) = &group.conduct.tokens => format!(
-            "reads {:.0} prompt tokens/s, and writes one every {} to each request",
+            "reads {:.0} prompt tokens/s, and writes one every {} to each request{}{}",
             tokens.prefill_per_s * speed,
-            rounded(tokens.step_ns / speed)
+            rounded(tokens.step_ns / speed),
+            match scenario.prefill_servers {
+                0 => String::new(),
+                readers => format!("; the first {readers} only read, the others only write"),
+            },
+            tokens.offload.map_or_else(String::new, |own| format!("; {} in main memory", own.size))
         ),
         (Some(p50), Some(p99)) => {
             let mean = rounded(service.mean_ns() / speed);
@@ -294,7 +299,11 @@ fn noticed(scenario: &Scenario, otherwise: &str) -> String {
         .then(|| format!("after about {} of silence", duration(silence_ns)));
     let checks = health.health_checks.map(|checks| match checks.noticed_within_ns() {
         None => "when a connection breaks".to_owned(),
-        Some(ns) => format!("by {} failed health checks, within {}", checks.fall, duration(ns)),
+        Some(ns) => format!(
+            "by {}, within {}",
+            counted(checks.fall.into(), "failed health check"),
+            duration(ns)
+        ),
     });
     let ejection = health.outlier_ejection.filter(|ejection| {
         let most = ejection.max_ejected * f64::from(scenario.server_count());

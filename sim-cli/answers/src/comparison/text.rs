@@ -287,7 +287,10 @@ fn remarks(alternative: &Alternative<'_>) -> Vec<String> {
     let failed = Some(point.failed() as u64).filter(|failed| *failed > 0);
     let costs = Some(costs.clone()).filter(|costs| !costs.is_empty());
     let failed = failed.map(|failed| format!("{} failed", number::counted(failed, "run")));
-    [costs, unsteady.map(|verdict| verdict.to_string()), failed].into_iter().flatten().collect()
+    let late = point.late_share().filter(|late| *late >= 0.01 && unsteady.is_none());
+    let late = late.map(|late| format!("{:.0} % miss the goal", 100.0 * late));
+    let unsteady = unsteady.map(|verdict| verdict.to_string());
+    [costs, unsteady, late, failed].into_iter().flatten().collect()
 }
 
 fn all(settings: usize) -> String {

@@ -158,7 +158,8 @@ impl Change {
 
 /// Whether servers are pods, of which Kubernetes tells load balancers.
 pub fn are_pods(system: &str, group: &ServerGroup) -> bool {
-    ["istio", "kubernetes", "linkerd"].contains(&system) || group.pre_stop_ns.is_some()
+    ["istio", "kubernetes", "linkerd", "vllm", "llm_d"].contains(&system)
+        || group.pre_stop_ns.is_some()
 }
 
 /// Where the lines for a system stand in the table.

@@ -3,8 +3,8 @@
 use bench_harness::sweep::plan::Checked;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{
-    ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FaultKind, FleetBehind, OF_BALANCERS,
-    Origin, PolicyConfig, Scenario, stated, states_tokens,
+    ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FOR_ALL, FaultKind, FleetBehind,
+    OF_BALANCERS, Origin, PolicyConfig, Scenario, is_below, stated, states_tokens,
 };
 use sim_core::document::tables::lay;
 use sim_core::document::toml_tree::name;
@@ -264,7 +264,7 @@ impl<'a> Fleet<'a> {
     }
 
     /// What the words in braces mean here; `None`: the fleet lacks it.
-    fn words(&self) -> [(&'static str, Option<String>); 9] {
+    fn words(&self) -> [(&'static str, Option<String>); 10] {
         let servers = self.scenario.configured_count();
         let zones = self.scenario.server_zones();
         // Not those of a trace.
@@ -276,7 +276,7 @@ impl<'a> Fleet<'a> {
             drawn.unqueued(&drawn.servers[0]).and_then(|latencies| latencies.quantile_ns(0.99))
         };
         let first = &self.scenario.servers[0];
-        let calls = first.conduct.calls.as_ref();
+        let (calls, readers) = (first.conduct.calls.as_ref(), self.scenario.prefill_servers);
         let behind_ns = calls.map_or(0.0, |calls| P99_OF_MEAN * calls.each * calls.latency_ns);
         let patience_ns =
             p99_ns.map(|p99| (PATIENCE * (p99 + behind_ns as Nanos)).next_multiple_of(MILLISECOND));
@@ -287,6 +287,7 @@ impl<'a> Fleet<'a> {
             ("{engine}", has_tokens.then(|| "engine".to_owned())),
             ("{group}", first.name.clone().filter(|_| has_tokens)),
             ("{node}", are_pods(self.system, first).then(|| tenth.clone())),
+            ("{decoder}", (readers > 0).then(|| format!("{readers}..{}", readers + 1))),
             ("{tenth}", Some(tenth)),
             ("{zone}", zones.first().map(|zone| (*zone).to_owned())),
             ("{every}", Some(format_duration(every_ns.max(1)))),
@@ -399,8 +400,7 @@ impl<'a> Fleet<'a> {
             (format!("{place}servers.{number}.autoscale"), "\"off\"".to_owned())
         }));
         for (key, value) in settings {
-            let first = key.split('.').next().unwrap_or_default();
-            if self.system != LBSIM && OF_BALANCERS.contains(&first) {
+            if self.system != LBSIM && is_below(key, &OF_BALANCERS) && !FOR_ALL.contains(key) {
                 // What the file sets for a system goes before what it sets for all.
                 let key = |change: &Change| format!("policy.{}.{key}", name(&change.line));
                 found.extend(changes.iter().map(|change| (key(change), value.clone())));

@@ -136,15 +136,18 @@ impl Search<'_> {
         pairs.retain(|pair| pair.total() < enough || has_fleets && undoes_more(pair));
         // Where nothing helps on the whole, what mends one accident is worth a line.
         let helps = found.iter().any(|tried| tried.helps(&now, &hurting));
-        found.retain(|tried| if helps { tried.helps(&now, &hurting) } else { tried.eases(&now) });
+        found.retain(|tried| tried.helps(&now, &hurting) || tried.eases(&now));
+        found.sort_by(by_total);
+        let (mut found, lesser): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|tried| !helps || tried.helps(&now, &hurting));
         found.extend(pairs);
         found.sort_by(by_total);
-        let mut found = found.into_iter().map(|tried| tried.change);
+        let mut found = found.chunks(CHECKED).chain(lesser.chunks(CHECKED));
         // No change is praised that breaks something else.
         while drill.help.is_empty()
-            && let checked = found.by_ref().take(CHECKED).collect::<Vec<Change>>()
-            && !checked.is_empty()
+            && let Some(checked) = found.next()
         {
+            let checked: Vec<Change> = checked.iter().map(|tried| tried.change.clone()).collect();
             let points = self.points(&sound, &checked, ONE)?;
             let broken = |policy: usize| -> Vec<Accident> {
                 let points = points.iter().map(|row| &row[policy]);

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use comfy_table::{LineStyle, Table, TableStyle};
 use sim_core::base::time::seconds;
-use sim_core::config::FaultKind;
+use sim_core::config::{FaultKind, PolicyConfig};
 use sim_core::report::Point;
 
 use super::against::Difference;
@@ -329,9 +329,13 @@ pub fn forgotten(drill: &Drill) -> String {
         let adds = row.accident.kinds().any(|kind| matches!(kind, FaultKind::Add { .. }));
         let is_idle = adds && mean(row, "idle_servers").is_some_and(|idle| idle >= 1.0);
         let idle = is_idle.then(|| {
-            "it gets no request, since every prompt has a server that knows it; a lower `difference` \
-             (--balance-abs-threshold 16) gives it some"
-                .to_owned()
+            let helps = match row.points[0].config().plain() {
+                PolicyConfig::CacheAware(_) => {
+                    "; a lower `difference` (--balance-abs-threshold 16) gives it some"
+                }
+                _ => "",
+            };
+            format!("it gets no request, since every prompt has a server that knows it{helps}")
         });
         let told: Vec<String> = begins.into_iter().chain(moved).chain(found).chain(idle).collect();
         (!told.is_empty()).then(|| format!("  {}: {}\n", row.accident.name, told.join("; ")))

@@ -11,7 +11,7 @@ const MEASURED: [(&str, [&str; 4]); 2] = [
 
 /// What today's router is compared with.
 const OTHERS: [&str; 7] =
-    ["sglang", "llm_d", "llm_d_affinity", "llm_d_precise", "dynamo_kv", "ring_hash", "random"];
+    ["vllm", "sglang", "llm_d", "llm_d_affinity", "llm_d_precise", "dynamo", "ring_hash"];
 
 pub const FORM: Form<9> = Form { name: "llm", may_miss: &["policy", "nodes.count"], file };
 
@@ -52,7 +52,7 @@ fn file(name: &str, answers: &[String; 9], rate: Option<f64>) -> Result<String, 
 }
 
 /// Of a known server, or as they are written.
-fn numbers(model: &str) -> Result<[String; 4], String> {
+pub(super) fn numbers(model: &str) -> Result<[String; 4], String> {
     let plain = |text: &str| text.to_lowercase().replace([' ', '-', '_', 'x'], "");
     let mut meant = MEASURED.iter().filter(|(name, _)| plain(name).starts_with(&plain(model)));
     if let (Some((_, numbers)), None) = (meant.next(), meant.next()) {
@@ -65,7 +65,9 @@ fn numbers(model: &str) -> Result<[String; 4], String> {
     };
     let names: Vec<&str> = MEASURED.iter().map(|(name, _)| *name).collect();
     let known = names.join(", ");
-    let missing = format!("is not known; known: {known}; or write prefill=...,step=...,memory=...");
+    let missing = format!(
+        "is not known; known: {known}; or write `config.json on 2 h100`, or prefill=...,step=...,memory=..."
+    );
     let [prefill, step, memory] = ["prefill", "step", "memory"].map(given);
     let context = given("context").unwrap_or_else(|| "40us".to_owned());
     match (prefill, step, memory) {

@@ -1,6 +1,7 @@
 //! The questions of `lbsim new` and of the page, and the scenario files that their answers make.
 
 pub mod llm; // servers of a language model
+pub mod model; // what its config.json says
 mod behind; // what servers wait for
 
 use std::borrow::Cow;

@@ -53,6 +53,8 @@ pub struct Setup {
     pub node_node: DelaySampler,
     pub subset: Option<SubsetConfig>,
     pub sticky: Option<StickyConfig>,
+    /// Servers with lower ids only read prompts.
+    pub prefill_servers: u32,
     /// Policies hash the session of a request, not its key.
     pub hashes_sessions: bool,
     /// Requests are about something that has a key.
@@ -268,6 +270,7 @@ impl Setup {
             node_node: zones::link(network, &network.node_node),
             subset: scenario.subset,
             sticky: scenario.sticky,
+            prefill_servers: scenario.prefill_servers,
             hashes_sessions: scenario.workload.hashes_sessions(),
             asks_for_keys: scenario.workload.asks_for_keys(),
             keys: scenario.workload.keys.as_ref().map(|keys| keys.popularity.sampler()),
@@ -276,7 +279,7 @@ impl Setup {
             membership: scenario.membership.as_ref().map(|config| Rules::new(config, &ticks)),
             nodes_talk: scenario.nodes_talk(),
             gossip: scenario.gossip.clone(),
-            heartbeat: scenario.heartbeat.clone(),
+            heartbeat: scenario.heartbeat.or_polls(scenario.policies[policy].needs().poll_ns),
             health: health.clone(),
             reports: scenario.reports,
             herd_quanta: (scenario.heartbeat.interval_ns / ticks.quantum_ns).max(1),

@@ -67,6 +67,10 @@ pub fn nodes_of_callers(nodes: u32, own: Option<&Zones>, front: &Fleet) -> Vec<u
 
 /// `None` if load balancers treat all servers alike.
 pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
+    if scenario.prefill_servers > 0 {
+        let of = (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
+        return Some(ServerSets { of: of.collect(), rule: SetRule::Roles });
+    }
     if let Some(zones) = zones.filter(|_| scenario.zones != ZoneRule::All) {
         let rule = SetRule::Zones(scenario.zones.clone(), zones.clone());
         return Some(ServerSets { of: zones.of_servers.clone(), rule });

@@ -7,6 +7,7 @@
 mod bulk; // the fast loop
 mod general;
 mod giving_up;
+mod hand_over; // from prefill to decode
 mod own; // timers, and clients in a closed loop
 pub mod single; // one event at a time
 mod waiting; // requests without a server

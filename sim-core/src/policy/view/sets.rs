@@ -72,6 +72,8 @@ pub enum SetRule {
         panic: f64,
     },
     Zones(ZoneRule, Zones),
+    /// The first set reads prompts, the second one writes answers: each request visits both.
+    Roles,
 }
 
 /// Where servers and load balancers are.

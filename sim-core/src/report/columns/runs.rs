@@ -198,8 +198,8 @@ columns! {
         ratio(nodes(r, |node| node.stays.moved), s.sessions_of(r.measured.arrived));
     /// Cancellations sent to servers.
     cancels_total: "messages" = nodes(r, |node| node.efforts.cancels);
-    /// Attempts sent over requests arrived.
-    amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived);
+    /// Attempts sent over requests arrived; prefill and decode on two servers count as one.
+    amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived << s.prefill_servers.min(1));
     /// Good answers of the whole run that were no longer awaited; known where clients do more
     /// than wait.
     unawaited_total: "responses", less =

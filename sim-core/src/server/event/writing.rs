@@ -2,10 +2,13 @@
 //!
 //! 1. Requests wait first in, first out. The first one enters when no prompt is being read, fewer than `capacity` are in
 //!    service, and it fits into memory beside what these need. An empty server takes any.
-//! 2. Its prompt is read, as far as it is not remembered. Meanwhile nobody gets a token.
+//! 2. Its prompt is read, as far as it is not remembered. Meanwhile others get a token only after each [`CHUNK`].
 //! 3. Then each request in service gets a token in every step. A clock counts these tokens, so two events a request are enough.
 //! 4. Tokens that are written take memory. When it is full, what nobody needs is forgotten. If nothing is left, the newest
 //!    request goes back to the head of the queue; later its prompt is read again, and what it has written.
+//! 5. What is forgotten may still be in main memory: it is loaded instead of being read.
+//!
+//! With `prefill_servers`, these end a request after 2, and the others leave 2 out.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +17,12 @@ use crate::base::time::Nanos;
 use crate::config::Slowdown;
 use crate::config::setup::conduct::{MemorySetup, TokensSetup};
 use crate::messages::load_signal::NoteKind;
+use crate::model::memory::{Memory, MemoryLimits};
 
 /// Rounding of the clock [tokens].
 const NEARLY: f64 = 1e-6;
+/// Prompt tokens that are read in one step at most: `max_num_batched_tokens` of vLLM on large GPUs.
+const CHUNK: f64 = 8192.0;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writing {
@@ -27,10 +33,14 @@ pub(super) struct Writing {
     slowness: f64,
     /// The request whose prompt is being read, and until when [ns].
     reading: Option<(Answer, Nanos)>,
+    /// Prompt tokens that have been read since the last step.
+    read: f64,
     /// The newest last.
     answers: Vec<Answer>,
     /// Of requests that have gone back to the queue, by admission.
     interrupted: BTreeMap<u32, Answer>,
+    /// What is in main memory.
+    pub(super) offloaded: Memory,
     /// Number of the event that is filed.
     event: u32,
     /// Time, weighted by the share of the memory that requests in service needed [ns].
@@ -81,9 +91,20 @@ impl Writing {
         if self.reading.is_none() && !self.answers.is_empty() {
             self.clock += passed_ns / self.step_ns(tokens);
         }
+        if self.reading.is_none() && passed_ns > 0.0 {
+            self.read = 0.0;
+        }
         let used = held as f64 + f64::midpoint(before, self.own());
         self.memory_ns += passed_ns * used / memory.limits.size as f64;
         self.at_ns = at_ns;
+    }
+
+    /// How long it takes to read so many tokens, with the steps in between [ns].
+    fn begin_to_read(&mut self, tokens: &TokensSetup, missing: f64, loading_ns: f64) -> f64 {
+        let read = self.read + missing;
+        let steps = if self.answers.is_empty() { 0.0 } else { (read / CHUNK).floor() };
+        (self.read, self.clock) = (read % CHUNK, self.clock + steps);
+        self.slowness * (missing * tokens.prefill_ns + loading_ns) + steps * self.step_ns(tokens)
     }
 
     pub(super) const fn slow(&mut self, slow: Option<Slowdown>) {
@@ -112,6 +133,22 @@ impl Writing {
 impl Server {
     fn writing(&mut self) -> &mut Writing {
         self.writing.as_mut().expect("it counts tokens")
+    }
+
+    const fn only_reads(&self, cx: &Context<'_>) -> bool {
+        self.id < cx.setup.prefill_servers
+    }
+
+    /// Remembers a prompt, in main memory too. Returns how much of it was there [tokens].
+    fn store(&mut self, cx: &Context<'_>, tokens: &TokensSetup, demand: u64) -> f64 {
+        let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
+        cx.memory().inspect(|memory| self.memory.keep(&memory.limits, parts, demand, at_ns));
+        let Some(offload) = tokens.offload else { return 0.0 };
+        let limits = MemoryLimits { size: offload.size, keep_ns: None };
+        let offloaded = &mut self.writing().offloaded;
+        let found = offloaded.found(&limits, parts, demand, at_ns);
+        offloaded.keep(&limits, parts, demand, at_ns);
+        found as f64
     }
 
     /// Memory that is left for tokens of single requests.
@@ -157,6 +194,7 @@ impl Server {
         }
         let demand = job.dispatch.demand;
         let [own, output] = cx.setup.parts.tokens_of(demand);
+        let output = if self.only_reads(cx) { 0.0 } else { output };
         let context = own + cx.setup.parts.size(demand) as f64 + output / 2.0;
         Answer { admission: job.admission, demand, own, context, output, ..Answer::default() }
     }
@@ -174,16 +212,20 @@ impl Server {
         let own = self.writing().own();
         self.memory.shrink((limits.size as f64 - own).max(0.0) as u64);
         let found = self.memory.found(limits, parts, answer.demand, at_ns) as f64;
-        if cx.setup.window().contains(&at_ns) && answer.first_ns == 0 {
+        let loaded = (self.store(cx, tokens, answer.demand) - found).max(0.0);
+        let is_new = answer.first_ns == 0;
+        let is_handed_over = is_new && cx.setup.prefill_servers > 0 && !self.only_reads(cx);
+        if cx.setup.window().contains(&at_ns) && is_new && !is_handed_over {
             self.result.needed += (all + answer.own) as u64;
-            self.result.found += found as u64;
+            self.result.found += (found + loaded) as u64;
         }
-        self.memory.keep(limits, parts, answer.demand, at_ns);
         self.memory.hold(parts, answer.demand, true);
-        let missing = all - found + answer.own + answer.written;
+        let missing = all - found - loaded + answer.own + answer.written;
+        let loading_ns = tokens.offload.map_or(0.0, |offload| loaded / offload.load_per_s * 1e9);
         let writing = self.writing();
         writing.interrupted.remove(&answer.admission);
-        let reading_ns = writing.slowness * missing * tokens.prefill_ns;
+        let reading_ns =
+            if is_handed_over { 0.0 } else { writing.begin_to_read(tokens, missing, loading_ns) };
         writing.reading = Some((answer, at_ns + reading_ns.ceil() as Nanos));
         let own = writing.own();
         self.memory.shrink((limits.size as f64 - own).max(0.0) as u64);
@@ -216,10 +258,10 @@ impl Server {
         {
             let answer = writing.answers.remove(done);
             self.memory.hold(&cx.setup.parts, answer.demand, false);
-            if let (Some(memory), Some(known)) =
-                (cx.memory(), cx.setup.parts.answered(answer.demand))
-            {
-                self.memory.keep(&memory.limits, &cx.setup.parts, known, cx.at_ns);
+            if let Some(answered) = cx.setup.parts.answered(answer.demand) {
+                let asked = cx.setup.parts.asked(answer.demand);
+                let known = if self.only_reads(cx) { asked } else { answered };
+                self.store(cx, tokens, known);
                 self.tell_all(cx, NoteKind::Remembers, known);
             }
             let writing_ns = cx.at_ns.saturating_sub(answer.first_ns);

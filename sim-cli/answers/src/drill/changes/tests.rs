@@ -179,6 +179,16 @@ fn each_fleet_has_accidents_and_lines_also_together() {
     }
 }
 
+/// What an accident sets of the clients is not a setting of the system.
+#[test]
+fn a_real_router_meets_a_hot_key_and_the_loss_of_a_decoder() {
+    let fleet = include_str!("../../../../../data/scenarios/slow-replicas.toml");
+    let [_, accidents] = drilled(&format!("prefill_servers = 2\n{fleet}"));
+    for name in ["one key gets four in ten requests", "a decode server hangs"] {
+        assert!(accidents.iter().any(|own| own == name), "{name}: {accidents:#?}");
+    }
+}
+
 /// Goal: the settings of each line are possible under its system, and only those of today's policy change nothing.
 #[test]
 fn lines_are_tried_where_they_change_anything() {
