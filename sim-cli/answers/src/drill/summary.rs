@@ -5,11 +5,11 @@ use sim_core::base::time::seconds;
 use sim_core::report::Point;
 
 use super::changes::{Change, are_pods};
-use super::fewest::{Fewest, Unknown};
+use super::fewest::{Fewest, Found, Unknown};
 use super::judge::{MEAN, Row, failed, figures, ms, p99, share};
 use super::reserve::Reserve;
 use super::search::{Drill, is_slower};
-use super::text::verdict;
+use super::text::{refuted, verdict};
 use crate::comparison::{FIRST_TOKEN, usual};
 use crate::output::number::count;
 
@@ -228,7 +228,8 @@ pub fn reload(drill: &Drill) -> Option<String> {
 
 /// The second one: `You carry 2.2 times today's traffic for hours.`
 pub fn traffic(drill: &Drill) -> Option<String> {
-    let Reserve { amount, curves } = drill.reserves.iter().find(|own| own.amount.is_traffic)?;
+    let Reserve { amount, curves } =
+        drill.reserves.iter().find(|own| own.amount.is_traffic && !drill.is_sick())?;
     let scenario = &drill.calm().scenario;
     let today = match (&scenario.workload.closed_loop, scenario.offered_per_s()) {
         (Some(closed), _) => format!("today's {} clients", count(closed.clients.into())),
@@ -277,25 +278,17 @@ pub fn fewest(found: &Result<Fewest, Unknown>) -> Option<String> {
         }
     };
     let more = "with 20 % more everyday traffic";
-    let Some(enough) = enough else {
-        let why = too_few
-            .as_ref()
-            .map(|(accident, own)| format!(" ({accident}: {})", figures(&own.point)));
-        let why = why.unwrap_or_default();
-        return Some(format!(
-            "more servers are not enough to survive, {more}, all that {own} survive today{why}"
-        ));
+    let count = enough.as_ref().map(|enough| enough.count);
+    let Some(enough @ Found { count, .. }) = enough.as_ref().filter(|enough| enough.count < *own)
+    else {
+        let needs = match count {
+            None => "more servers are not enough".to_owned(),
+            Some(count) if count == *own => format!("you need all {own} servers"),
+            Some(count) => format!("it takes {count} servers"),
+        };
+        let why = too_few.as_ref().map(|own| format!(" ({})", refuted(own))).unwrap_or_default();
+        return Some(format!("{needs} to survive, {more}, all that your {own} survive today{why}"));
     };
-    let count = enough.count;
-    if count == *own {
-        return Some(format!(
-            "you need all {own} servers to survive, {more}, all that they survive today"
-        ));
-    } else if count > *own {
-        return Some(format!(
-            "it takes {count} servers to survive, {more}, all that your {own} survive today"
-        ));
-    }
     let mean = match mean_ms.zip(enough.point.mean(MEAN)) {
         Some((old, new)) if new > (1.0 + MEAN_SAME) * old => {
             format!("goes from {} to {}; stop if it grows more", ms(old), ms(new))

@@ -373,6 +373,14 @@ pub fn reserves(drill: &Drill) -> String {
     titled("reserve until the objective breaks", drill.reserves.iter().map(line))
 }
 
+/// `with 27: a server hangs: 1.2 % fail, p99 410 ms`
+pub(super) fn refuted((accident, Found { count, point }): &(String, Found)) -> String {
+    let is_closed = point.scenario.workload.closed_loop.is_some();
+    let answers = point.mean("goodput_per_s").filter(|_| is_closed);
+    let answers = answers.map(|own| format!(", {own:.0} answers/s")).unwrap_or_default();
+    format!("with {count}: {accident}: {}{answers}", judge::figures(point))
+}
+
 /// How few servers are enough with each configuration, and why no fewer are.
 pub fn servers(drill: &Drill) -> String {
     let line = |(policy, found): (usize, &Result<Fewest, Unknown>)| {
@@ -380,14 +388,9 @@ pub fn servers(drill: &Drill) -> String {
         let with =
             if policy == 0 { "today".to_owned() } else { format!("with {}", letter(policy)) };
         let enough = enough.as_ref().map_or("no number".to_owned(), |own| own.count.to_string());
-        let too_few = too_few.as_ref().map(|(accident, Found { count, point })| {
-            let is_closed = point.scenario.workload.closed_loop.is_some();
-            let answers = point.mean("goodput_per_s").filter(|_| is_closed);
-            let answers = answers.map(|own| format!(", {own:.0} answers/s")).unwrap_or_default();
-            format!("; with {count}: {accident}: {}{answers}", judge::figures(point))
-        });
-        let untried = "; fewer would be over 90 % busy, or less than half of today's";
-        Some(format!("  {with}: {enough}{}\n", too_few.as_deref().unwrap_or(untried)))
+        let too_few = too_few.as_ref().map(refuted);
+        let untried = "fewer would be over 90 % busy, or less than half of today's";
+        Some(format!("  {with}: {enough}; {}\n", too_few.as_deref().unwrap_or(untried)))
     };
     let title = "fewest servers, with 20 % more traffic but the same peaks; what hurts now must not get worse";
     titled(title, drill.fewest.iter().enumerate().filter_map(line))
