@@ -129,6 +129,15 @@ impl Change {
         find(&self.settings, "retries")?.get("max")?.as_integer()
     }
 
+    /// With the probe that engines of a language model answer: at `/` they have nothing.
+    #[must_use]
+    pub fn for_engines(mut self) -> Self {
+        for text in self.lines.iter_mut().map(|line| &mut line.text).chain([&mut self.line]) {
+            *text = text.replace("path: /, port: 80}", "path: /health, port: 8000}");
+        }
+        self
+    }
+
     pub fn of<'c>(&'c self, today: &'c str) -> &'c str {
         self.settings.get("of").and_then(Value::as_str).unwrap_or(today)
     }

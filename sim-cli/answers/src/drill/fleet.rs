@@ -198,7 +198,9 @@ impl<'a> Fleet<'a> {
             let group = &scenario.servers[0];
             let of_pods = are_pods(system, group).then(|| changes("pods", group.count, has_fleets));
             let own = changes(section(system, group), group.count, has_fleets).into_iter();
-            own.chain(of_pods.into_iter().flatten()).collect::<Vec<_>>()
+            let all = own.chain(of_pods.into_iter().flatten());
+            let has_tokens = group.conduct.tokens.is_some();
+            all.map(|own| if has_tokens { own.for_engines() } else { own }).collect::<Vec<_>>()
         };
         let behind = |FleetBehind { name, scenario, .. }: &FleetBehind| {
             let policy = &scenario.policies[0];

@@ -187,6 +187,8 @@ fn a_real_router_meets_a_hot_key_and_the_loss_of_a_decoder() {
     for name in ["one key gets four in ten requests", "a decode server hangs"] {
         assert!(accidents.iter().any(|own| own == name), "{name}: {accidents:#?}");
     }
+    let lines = tried(&fleet.replace("\"sglang\"", "\"vllm\"").replace("sglang.", "vllm."));
+    assert!(lines.iter().any(|line| line.contains("path: /health, port: 8000")), "{lines:#?}");
 }
 
 /// Goal: the settings of each line are possible under its system, and only those of today's policy change nothing.
