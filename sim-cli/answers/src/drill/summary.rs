@@ -1,7 +1,6 @@
 //! What a drill says first: the worst accident and the line that helps, how much traffic the fleet carries, and how few servers do.
 
 use lbsim_import::proxy::edit::{Advice, Configured, Edit};
-use sim_core::base::time::seconds;
 use sim_core::report::Point;
 
 use super::changes::{Change, are_pods};
@@ -107,7 +106,7 @@ fn wrapped(text: &str) -> String {
     lines + line.trim_end() + "\n"
 }
 
-/// `Your worst accident: a server hangs. Every fourth request fails, 6 300 in 21 s.`
+/// `Your worst accident: a server hangs. Every fourth request fails, 6 300 in all.`
 pub fn worst(drill: &Drill) -> String {
     let calm = drill.calm();
     match drill.hurting().next() {
@@ -146,13 +145,13 @@ pub fn capital(text: &str) -> String {
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
-/// What clients notice: `every fourth request fails, 6 300 in 21 s`.
+/// What clients notice: `every fourth request fails, 6 300 in all`.
 pub fn felt(drill: &Drill, point: &Point) -> String {
-    let trouble_s = seconds(drill.objective.trouble_ns(point)).ceil();
+    let is_trouble = drill.objective.trouble_ns(point) > 0;
     let lost = failed(point) * point.mean("arrived").unwrap_or(0.0);
     let fail = (share(failed(point)) != share(0.0)).then(|| {
-        let all = format!(", {} in {trouble_s} s", count(two_digits(lost).round()));
-        failing(failed(point)) + if trouble_s > 0.0 && lost >= 1.0 { &all } else { "" }
+        let all = format!(", {} in all", count(two_digits(lost).round()));
+        failing(failed(point)) + if is_trouble && lost >= 1.0 { &all } else { "" }
     });
     let slow = is_slower(drill.calm(), point).then(|| {
         let one = if fail.is_some() { "one" } else { "one request" };

@@ -132,7 +132,7 @@ fn lines(drill: &Drill) -> String {
         return lines;
     }
     let reload = summary::reload(drill).map(|text| format!("<p>{}</p>\n", code(&text)));
-    format!("<section><h2>What helps</h2>\n{}{lines}</section>\n", reload.unwrap_or_default())
+    format!("<section><h2>What helps</h2>\n{lines}{}</section>\n", reload.unwrap_or_default())
 }
 
 fn table(drill: &Drill) -> String {
