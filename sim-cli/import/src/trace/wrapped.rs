@@ -47,10 +47,15 @@ pub fn unwrapped(mut source: Source) -> io::Result<(String, Source)> {
         let Some((_, unwrap)) = WRAPPINGS.into_iter().find(|(is_its, _)| is_its(&head)) else {
             return Ok((head, whole));
         };
-        let first = head.lines().next().unwrap_or_default();
+        // The head may end within the first line.
+        let first = head.split_once('\n').map_or("", |(first, _)| first);
         let is_one = first.starts_with(['{', '[']) && from_str::<IgnoredAny>(first).is_err();
         let (source_of_all, lines) = (BufReader::new(whole), Cursor::default());
         source = Box::new(Unwrapped { source: source_of_all, unwrap, is_one, lines });
+        // Damaged spans stay as they are, and would be found again.
+        if has_spans(&head) {
+            return peek(source);
+        }
     }
 }
 
