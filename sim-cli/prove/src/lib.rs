@@ -138,6 +138,10 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
             matches!(scenario.workload.arrivals, Arrivals::Trace(_)),
             "emulated clients need a rate, not a trace",
         ),
+        (
+            scenario.nodes_state_work(),
+            "emulated servers know neither kinds of requests nor handshakes",
+        ),
         (scenario.under(0).zones != ZoneRule::All, "a copy of the file knows no zones"),
         (
             !setup.plan.nodes.is_empty(),

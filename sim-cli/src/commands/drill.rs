@@ -308,7 +308,9 @@ impl Drilled<'_> {
         } else {
             // A pipe is read only once.
             let is_file = self.given.file != Path::new("-");
-            let system = lbsim_prove::system(fleet.system).filter(|_| is_file);
+            // The controller of an Ingress has no file of the user.
+            let has_file = fleet.scenario.servers[0].pre_stop_ns.is_none();
+            let system = lbsim_prove::system(fleet.system).filter(|_| is_file && has_file);
             let proof = system.map(|system| {
                 let file = source.file.as_ref().map_or(system.file, |file| &file.name);
                 let (first, scenario) = match &*source.notes {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::faults::overlap;
 use super::fleet::SERVERS_MAX;
-use super::{Fault, FaultKind, Scenario, Side, Slowdown};
+use super::{Arrivals, Fault, FaultKind, Scenario, Side, Slowdown};
 use crate::base::time::seconds;
 use crate::document::prelude::*;
 
@@ -81,6 +81,11 @@ fn effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             let is_false = |factor: &f64| (factor - 1.0).abs() > 0.0;
             let lies = is_false(load) || is_false(latency);
             checker.check(lies, "", &["load", "latency"], message);
+        }
+        FaultKind::Reconnect { clients, .. } => {
+            let message = "the trace has all requests; help: write clients = 0, or other arrivals";
+            let is_trace = matches!(scenario.workload.arrivals, Arrivals::Trace(_));
+            checker.check(*clients == 0 || !is_trace, "clients", &["workload.arrivals"], message);
         }
         FaultKind::Partition { a, b, .. } => {
             let message = "cuts nothing: servers send nothing to servers; \

@@ -23,6 +23,15 @@ pub struct Plan {
     pub links: Vec<PlannedCut>,
     /// [`PlannedCut::partition`] is an index into them.
     pub partitions: Vec<Partition>,
+    pub reconnects: Vec<Reconnect>,
+}
+
+/// As in [`FaultKind::Reconnect`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reconnect {
+    pub at_ns: Nanos,
+    pub clients: u32,
+    pub within_ns: Nanos,
 }
 
 /// A change of the servers or load balancers `first..end`.
@@ -295,6 +304,9 @@ impl Plan {
                 FaultKind::NodeJoin { .. } => {
                     span.at(&mut nodes, fault.at_ns, false, NodeChange::Join);
                 }
+                &FaultKind::Reconnect { clients, within_ns } => {
+                    plan.reconnects.push(Reconnect { at_ns: fault.at_ns, clients, within_ns });
+                }
                 FaultKind::Partition { a, b, one_way } => {
                     let (a, b) = (
                         Members::new(a, scenario, number),
@@ -306,6 +318,7 @@ impl Plan {
         }
         plan.links.sort_by_key(|cut| (cut.quantum, cut.begins));
         plan.goodbyes.sort_unstable();
+        plan.reconnects.sort_unstable();
         Self {
             servers: in_order(servers),
             reports: in_order(reports),

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::fault_schedule::{Members, OTHER_SIDE};
 use super::{Fault, FaultKind, Scenario, Side};
+use crate::base::text::counted;
 use crate::base::time::{Nanos, show};
 use crate::document::prelude::*;
 
@@ -46,6 +47,10 @@ impl Fault {
             let (from, to) = if *one_way { ("from", "to") } else { ("between", "and") };
             let (a, b) = (side(a, scenario, number), side(b, scenario, number + OTHER_SIDE));
             return format!("at {at}: messages {from} {a} {to} {b} are lost{lasts}");
+        }
+        if let FaultKind::Reconnect { clients, within_ns } = self.kind {
+            let (clients, within) = (counted(clients.into(), "client"), show(within_ns));
+            return format!("at {at}: all connections are closed ({clients} back within {within})");
         }
         let (hit, is_node) = (self.hit(scenario, number), self.kind.hits_nodes());
         let [whom, ids] = those(scenario, &hit, is_node);

@@ -130,6 +130,14 @@ settings! {
         "node_join" => NodeJoin {
             "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
         };
+        /// All connections are closed. So they are after a break in the network, or when a proxy in front restarts.
+        "reconnect" => Reconnect {
+            /// Clients that come back at once, each with a request beside workload.arrivals. More: a higher wave, above all where
+            /// servers have a handshake.
+            "clients" => clients: u32 = 1_000, count(..=10_000_000).of("clients"), "required";
+            /// They come evenly over this time, as if each waited for a random part of it. Longer: a lower wave.
+            "within" => within_ns: Nanos = SECOND, TIME;
+        };
         /// Messages between two sides are lost.
         "partition" => Partition {
             "a" => a: Side = Side::default(), Table, "required";
@@ -272,6 +280,7 @@ impl FaultKind {
             Self::Remove { .. } => "for a while, use drain",
             Self::Restart { .. } => "it is over when the last server is back",
             Self::NodeJoin { .. } => "take the node away with a node_leave fault",
+            Self::Reconnect { .. } => "`within` says how long clients take to come back",
             _ => return None,
         })
     }
@@ -317,7 +326,7 @@ impl FaultKind {
             Self::NodeCrash { nodes } | Self::NodeLeave { nodes } | Self::NodeJoin { nodes } => {
                 ("node", nodes)
             }
-            Self::Add { .. } | Self::Partition { .. } => return None,
+            Self::Add { .. } | Self::Reconnect { .. } | Self::Partition { .. } => return None,
         })
     }
 }

@@ -96,6 +96,10 @@ settings! {
         /// How long a server that is to restart or to go serves on before it is told: `preStop: sleep` of Kubernetes. Longer: load
         /// balancers know by then, and nothing is lost, even if its program ends at once.
         "pre_stop" => pre_stop_ns: Option<Nanos> = None, optional(TIME), "0s";
+        /// Work of a server for a new connection, such as TLS or a login: the request that opens it takes so much longer. Without
+        /// workload.connections, a load balancer opens one when all that it has to the server are in use, and closes one on which
+        /// it gives a request up. Longer: timeouts, restarts and clients that come back make more work.
+        "handshake" => handshake_ns: Option<Nanos> = None, optional(POSITIVE_TIME);
         /// The tier of these servers; a lower number is used first, and others when too few of it are healthy. Higher:
         /// used only when lower tiers are not well.
         "priority" => priority: u32 = 0, whole(0..=127);
@@ -142,7 +146,11 @@ impl ServerGroup {
 }
 
 /// `[[servers]]`. Rates may be shares of their capacity, and faults may add servers like those of a group.
-pub(super) fn server_groups(groups: &mut Vec<ServerGroup>, keys: &mut Keys<'_, '_, '_>) {
+pub(super) fn server_groups(
+    groups: &mut Vec<ServerGroup>,
+    kinds: &[RequestKind],
+    keys: &mut Keys<'_, '_, '_>,
+) {
     {
         rows! { keys; "servers" => groups = Vec::new(), Tables, "required"; }
     }
@@ -162,7 +170,7 @@ pub(super) fn server_groups(groups: &mut Vec<ServerGroup>, keys: &mut Keys<'_, '
         let is_known = groups.iter().all(|group| group.conduct.memory.is_none());
         let first = groups.iter().map(|group| group.priority).min();
         let first = groups.iter().filter(|group| Some(group.priority) == first);
-        let all = |group: &ServerGroup| f64::from(group.count) * group.requests_per_s(0.0);
+        let all = |group: &ServerGroup| f64::from(group.count) * group.requests_per_s(kinds, 0.0);
         let capacity = calls::capacity_per_s(first.map(|group| (group, all(group))));
         reader.capacity_per_s = is_known.then_some(capacity);
         let items = section.read(reader, "servers", list).unwrap_or_default();

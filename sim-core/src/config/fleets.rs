@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::faults::{Fault, FaultKind};
 use super::fleet::ServerGroup;
 use super::scenario::{Scenario, Source, one_word_for_policy};
 use super::systems::{self, is_below, lay};
@@ -277,6 +278,19 @@ pub fn read(
             let fix = "compare them by a sweep over this key, or one by one with --set";
             found.push(reader.locate(ConfigError::new("policy", problem).fix(fix)));
         }
+        let comes_back =
+            |fault: &Fault| matches!(fault.kind, FaultKind::Reconnect { clients: 1.., .. });
+        let clients = [
+            ("requests", scenario.requests.iter().position(|kind| kind.closed_loop.is_some())),
+            ("faults", scenario.faults.iter().position(comes_back)),
+        ];
+        found.extend(clients.into_iter().filter_map(|(key, number)| {
+            let error = ConfigError::new(
+                format!("{key}.{}", number?),
+                "has clients, and only servers call this fleet",
+            );
+            Some(reader.locate(error.fix("move it to the fleet in front")))
+        }));
         // They are those of the file, or follow from it.
         let is_own = |key: &str| !is_below(key, &OF_ALL) && !key.starts_with("workload.arrivals");
         found.retain(|error| is_own(&error.key));

@@ -71,10 +71,13 @@ fn parts<'n>(
         return None;
     }
     // The fleets behind are read later.
-    if whose.is_empty() || reader.calls.contains_key(whose) {
+    if whose.is_empty()
+        || reader.calls.contains_key(whose)
+        || reader.kinds.iter().any(|kind| kind == whose)
+    {
         return Some((None, name));
     }
-    let fleets: Vec<String> = reader.calls.keys().cloned().collect();
+    let fleets: Vec<String> = reader.calls.keys().chain(&reader.kinds).cloned().collect();
     let names = policies.iter().map(|policy| -> &str { policy.name() });
     let names: Vec<&str> = names.chain(fleets.iter().map(String::as_str)).collect();
     if names.contains(&whose) {

@@ -18,9 +18,15 @@ settings! {
         /// Most requests that a load balancer has under way at once; it answers errors to all others. Lower: protects
         /// servers, and turns peaks into errors.
         "max_requests" => max_requests: Option<u32> = None, Or("unlimited", count(1..).of("requests"));
+        /// Most connections to all servers together, each with one request as in HTTP/1; further requests wait for one. Lower:
+        /// servers that are slow or hang hold up the requests of all others.
+        "max_connections" => max_connections: Option<u32> = None, Or("unlimited", count(1..).of("connections"));
+        /// Most requests that wait for one of max_connections; it answers errors to all others. Lower: errors in place of waits.
+        "max_pending" => max_pending: Option<u32> = None, Or("unlimited", count(..).of("requests"));
         /// What becomes of a request for which no server is eligible. least_bad: the least loaded of those that come
         /// closest gets it.
         "on_no_server" => on_no_server: OnNoServer = OnNoServer::Reject, OneOf;
+        => Self::check;
     }
 
     /// What load balancers make of the reports of servers.
@@ -226,6 +232,34 @@ settings! {
             /// as HAProxy.
             "only_full" => is_only_for_full: bool = false, Flag;
         };
+    }
+}
+
+impl HealthConfig {
+    /// With so many requests, also those that wait, a load balancer rejects further ones. As in Envoy, requests that wait for a
+    /// connection do not count for `max_requests`.
+    #[inline]
+    pub fn most_under_way(&self) -> Option<usize> {
+        let most = match self.max_connections {
+            Some(most) if self.max_requests.is_none_or(|requests| most <= requests) => {
+                most.saturating_add(self.max_pending.unwrap_or(u32::MAX))
+            }
+            _ => self.max_requests?,
+        };
+        Some(most as usize)
+    }
+
+    /// Whether so many requests take all connections.
+    #[inline]
+    pub fn has_no_connection(&self, requests: usize) -> bool {
+        self.max_connections.is_some_and(|most| requests >= most as usize)
+    }
+
+    fn check(&self, checker: &mut Checker) {
+        let message =
+            "no request waits for a connection; help: add max_connections, or leave it out";
+        let fine = self.max_pending.is_none() || self.max_connections.is_some();
+        checker.check(fine, "max_pending", &["max_connections"], message);
     }
 }
 

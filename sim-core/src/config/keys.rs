@@ -10,7 +10,7 @@ use crate::document::reader::UNKNOWN_KEY;
 pub use crate::document::settings::Key;
 
 /// Beginnings of paths, in the order of the list. A key that is not named stays behind the one that is declared before it.
-const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes servers workload.arrivals workload.keys \
+const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes servers workload.arrivals requests workload.keys \
      workload.timeout workload.proxy_timeout workload.cancel_on_timeout workload.retries.max workload.retries.budget workload.retries.on \
      workload.retries.avoid workload priorities zones subset policy heartbeat discovery gossip membership faults";
 

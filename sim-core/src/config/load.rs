@@ -1,5 +1,6 @@
 //! Capacity and load of a fleet [requests/s].
 
+use super::setup::work;
 use super::{Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, calls};
 use crate::base::latency_table::LatencyTable;
 use crate::base::rng::{Purpose, stream};
@@ -23,7 +24,7 @@ impl Scenario {
         let servers = f64::from(group.count);
         match &group.conduct.tokens {
             Some(tokens) => servers * self.answers_per_s(group, tokens),
-            None => servers * group.requests_per_s(self.missing_share()),
+            None => servers * group.requests_per_s(&self.requests, self.missing_share()),
         }
     }
 
@@ -45,7 +46,8 @@ impl Scenario {
             }
             Arrivals::Nothing => {}
         }
-        if let Some(closed_loop) = &mut self.workload.closed_loop {
+        let of_kinds = self.requests.iter_mut().flat_map(|kind| &mut kind.closed_loop);
+        for closed_loop in of_kinds.chain(&mut self.workload.closed_loop) {
             closed_loop.clients = (f64::from(closed_loop.clients) * factor).round() as u32;
         }
         self.expect_calls();
@@ -115,13 +117,15 @@ impl Scenario {
             return None;
         }
         let NetworkConfig { node_server, server_node, .. } = &self.network;
-        let (service, there, back) =
+        let (usual, there, back) =
             (group.service.sampler(), node_server.sampler(), server_node.sampler());
+        let kinds = work::kinds(self);
         let mut network = stream(0, 0, Purpose::NetworkOut, 0);
         let mut latencies = LatencyTable::default();
         for number in 0..UNQUEUED {
             // Multiples of the golden ratio: evenly spread, so that few are enough.
             let demand = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            let service = kinds[work::drawn(&kinds, demand)].service.as_ref().unwrap_or(&usual);
             let service_ns = (service.sample_ns(demand) / group.speed) as Nanos;
             let network_ns = there.sample_ns(&mut network) + back.sample_ns(&mut network);
             latencies.record(network_ns.saturating_add(service_ns));

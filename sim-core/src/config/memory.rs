@@ -1,6 +1,6 @@
 //! `[servers.N.memory]`: what servers remember of earlier requests.
 
-use super::{CallsConfig, Scenario, ServerGroup, WorkloadConfig};
+use super::{CallsConfig, RequestKind, Scenario, ServerGroup, WorkloadConfig, requests};
 use crate::base::time::{Nanos, seconds};
 use crate::document::prelude::*;
 use crate::model::distribution::ServiceDistribution;
@@ -29,9 +29,10 @@ impl ServerGroup {
     }
 
     /// What a server can serve a second if this share of the requests finds nothing in its memory.
-    pub(super) fn requests_per_s(&self, missing: f64) -> f64 {
+    pub(super) fn requests_per_s(&self, kinds: &[RequestKind], missing: f64) -> f64 {
         let calls = self.conduct.calls.as_ref();
-        let own_ns = self.service.mean_ns() / self.speed + missing * self.miss_ns();
+        let own_ns = requests::mean_ns(kinds, self.service.mean_ns()) / self.speed
+            + missing * self.miss_ns();
         let busy_ns = own_ns + calls.map_or(0.0, CallsConfig::wait_ns);
         let per_s = f64::from(self.capacity) * 1e9 / busy_ns;
         calls.map_or(per_s, |calls| calls.limited(per_s))

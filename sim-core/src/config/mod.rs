@@ -14,6 +14,7 @@ mod memory; // what servers remember
 mod tokens; // servers of a language model
 mod autoscale; // how many servers there are
 mod workload; // arrivals and clients
+mod requests; // their kinds
 mod sessions; // clients that ask again
 mod heartbeat;
 mod membership; // of load balancers
@@ -57,6 +58,7 @@ pub use health::*;
 pub use heartbeat::*;
 pub use membership::*;
 pub use memory::*;
+pub use requests::{RequestKind, USUAL};
 pub use scenario::*;
 pub use sessions::*;
 pub use subset::*;

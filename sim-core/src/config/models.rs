@@ -20,7 +20,8 @@ impl Scenario {
             || health.outlier_ejection.is_some()
             || health.discovery.slow_start.is_some()
             || self.reports.trust.is_some()
-            || health.max_requests.is_some()
+            || health.most_under_way().is_some()
+            || self.nodes_state_work()
             || matches!(health.on_no_server, OnNoServer::Queue { .. })
             || needs.messages()
             || needs.timed_answers
@@ -38,6 +39,14 @@ impl Scenario {
         self.servers.iter().any(|g| g.autoscale.is_some() || g.conduct != Conduct::default())
             || policy.needs().messages()
             || workload.attempts.can_cancel()
+    }
+
+    /// Whether clients have sessions or connections, or servers remember what they ask for.
+    pub(super) fn knows_clients(&self) -> bool {
+        self.workload.sessions.is_some()
+            || self.workload.attempts.connections.is_some()
+            || self.has_handshakes()
+            || self.has_memory()
     }
 
     /// Whether there are such faults, or may be by chance.

@@ -7,6 +7,7 @@ use super::fleets::fleet_key;
 use super::guessed::settle;
 use super::keys::explain_misplaced;
 use super::load::lookahead_ns;
+use super::requests::request_kinds;
 use super::*;
 use crate::base::statistics::target::Target;
 use crate::base::time::{Nanos, SECOND};
@@ -54,8 +55,9 @@ settings! {
             Within("replications to 1000000", count(..).of("runs")), "50";
         "network" => network: NetworkConfig = NetworkConfig::default(), Table;
         "nodes" => nodes: NodesConfig = NodesConfig::default(), Table;
+        requests: Vec<RequestKind> = Vec::new(), request_kinds;
         /// Ids of servers run through the groups in order.
-        servers: Vec<ServerGroup> = Vec::new(), server_groups;
+        servers: Vec<ServerGroup> = Vec::new(), |own, keys: &mut _| server_groups(own, requests, keys);
         /// So many servers of a language model, the first ones, only read prompts; the load balancer then selects one of the others
         /// to write the answer. 0: each does both. More: sooner first tokens, until answers find no room.
         "prefill_servers" => prefill_servers: u32 = 0, Within("0 to all servers but one", count(..).of("servers"));
@@ -372,6 +374,7 @@ impl Scenario {
         self.check_policies(checker);
         self.check_sessions(checker);
         self.check_memory(checker);
+        self.check_requests(checker);
         self.check_tokens(checker);
         zones::check(self, checker);
         fault_checks::check(self, checker);

@@ -39,6 +39,8 @@ pub struct SettingsReader<'a> {
     pub named: BTreeMap<String, Node>,
     /// What calls of each fleet behind cost.
     pub calls: BTreeMap<String, [f64; 2]>,
+    /// Names of the kinds of requests.
+    pub kinds: Vec<String>,
 }
 
 /// The texts that places are in.

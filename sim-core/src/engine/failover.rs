@@ -6,7 +6,7 @@ use super::state::{Nodes, Run, Tick, Wake};
 use crate::base::time::Nanos;
 use crate::config::setup::Setup;
 use crate::model::result::Outcome;
-use crate::node::counters::NodeCounters;
+use crate::node::counters::{KindCounters, NodeCounters};
 use crate::node::roster::{Destination, NodeStatuses};
 use crate::node::traffic::Arrival;
 
@@ -26,12 +26,18 @@ pub fn run(tick: &mut Tick<'_>) {
     // The sort is stable: simultaneous arrivals of one node stay in order.
     astray.sort_by_key(|&(node, arrival)| (arrival.at_ns, node));
     for (node, arrival) in astray {
-        place_clients(setup, arrival.at_ns + 1, roster, nodes);
+        place_clients(setup, arrival.at_ns + 1, roster, nodes, &mut workers[0].kinds);
         let to = match roster.place(node, arrival.at_ns) {
             Destination::Here => node,
             Destination::At(other) => other,
             nowhere => {
                 let outcome = miss(setup, &mut nodes.meters[node as usize], arrival.at_ns, nowhere);
+                workers[0].kinds.record(
+                    setup,
+                    (arrival.demand, None),
+                    arrival.at_ns..arrival.at_ns,
+                    outcome,
+                );
                 let ended = setup.callers.map(|_| (arrival.at_ns, arrival.session, outcome));
                 workers[0].ended.extend(ended);
                 continue;
@@ -39,13 +45,19 @@ pub fn run(tick: &mut Tick<'_>) {
         };
         nodes.traffic[to as usize].hand(node, arrival);
     }
-    place_clients(setup, end_ns, roster, nodes);
+    place_clients(setup, end_ns, roster, nodes, &mut workers[0].kinds);
     nodes.wake.fill(Wake::default());
 }
 
 /// Finds other nodes for the clients that send before `end_ns` and whose node is down. If there is none, the client thinks
 /// again, at least until the next boundary.
-fn place_clients(setup: &Setup, end_ns: Nanos, roster: &mut NodeStatuses, nodes: &mut Nodes<'_>) {
+fn place_clients(
+    setup: &Setup,
+    end_ns: Nanos,
+    roster: &mut NodeStatuses,
+    nodes: &mut Nodes<'_>,
+    kinds: &mut KindCounters,
+) {
     loop {
         let next = roster.out.iter().filter_map(|&node| {
             let clients = nodes.traffic[node as usize].clients.as_ref()?;
@@ -65,7 +77,9 @@ fn place_clients(setup: &Setup, end_ns: Nanos, roster: &mut NodeStatuses, nodes:
             }
             nowhere => {
                 clients.think(client, at_ns);
-                miss(setup, &mut nodes.meters[node as usize], at_ns, nowhere);
+                let outcome = miss(setup, &mut nodes.meters[node as usize], at_ns, nowhere);
+                // It has drawn no demand.
+                kinds.record(setup, (at_ns, Some(client)), at_ns..at_ns, outcome);
             }
         }
     }

@@ -8,7 +8,7 @@ use super::state::{Node, Run, Tick, Wake};
 use crate::base::ids::NodeId;
 use crate::config::fault_schedule::NodeChange;
 use crate::model::result::Outcome;
-use crate::node::counters::EndedCall;
+use crate::node::counters::WorkerBuffers;
 use crate::node::health::track::Now;
 use crate::node::requests::waiting::ClientRequest;
 use crate::node::{name_service, subset};
@@ -20,7 +20,7 @@ pub fn run(tick: &mut Tick<'_>, quantum: u64) -> u64 {
     clock.links.advance(setup, quantum);
     let now = Now { setup, truth, links: &clock.links, quantum };
     while roster.change(setup, quantum, |node, change, starts| {
-        nodes.one(node as usize).change(&now, NodeId(node), change, starts, &mut workers[0].ended);
+        nodes.one(node as usize).change(&now, NodeId(node), change, starts, &mut workers[0]);
     }) {}
     if setup.subset.is_some() && subset::changes_on(setup, quantum) {
         nodes.for_each(false, &|_, Node { wake, view, health, gossip, .. }| {
@@ -45,7 +45,7 @@ impl Node<'_> {
         id: NodeId,
         change: NodeChange,
         starts: u32,
-        ended: &mut Vec<EndedCall>,
+        worker: &mut WorkerBuffers,
     ) {
         let Now { setup, quantum, .. } = *now;
         let Node { view, index, in_flight, traffic, streams, gossip, cluster, health, .. } = self;
@@ -62,13 +62,17 @@ impl Node<'_> {
         }
         // Also when it starts: it may have left and still have requests.
         let now_ns = quantum * setup.ticks.quantum_ns;
-        in_flight.abandon(now_ns, |ClientRequest { arrived_ns, client, session, .. }| {
-            self.meters.end(setup.window().contains(&arrived_ns), Outcome::Lost);
-            ended.extend(setup.callers.map(|_| (now_ns, session, Outcome::Lost)));
-            if let (Some(clients), Some(client)) = (&mut clients, client) {
-                clients.think(client, now_ns);
-            }
-        });
+        in_flight.abandon(
+            now_ns,
+            |ClientRequest { arrived_ns, demand, client, session, .. }| {
+                self.meters.end(setup.window().contains(&arrived_ns), Outcome::Lost);
+                worker.kinds.record(setup, (demand, client), arrived_ns..now_ns, Outcome::Lost);
+                worker.ended.extend(setup.callers.map(|_| (now_ns, session, Outcome::Lost)));
+                if let (Some(clients), Some(client)) = (&mut clients, client) {
+                    clients.think(client, now_ns);
+                }
+            },
+        );
         if !setup.needs_general_loop {
             let awaited = view.states.iter().map(|(_, state)| u64::from(state.own)).sum();
             let awaited = if health.is_running { awaited } else { 0 };

@@ -17,6 +17,7 @@ use crate::node::counters::{NodeCounters, WorkerBuffers};
 use crate::node::health::HealthRules;
 use crate::node::health::track::Now;
 use crate::node::requests::InFlight;
+use crate::node::requests::waiting::ClientRequest;
 use crate::policy::view::View;
 use crate::server::{Meters, Servers, slots};
 
@@ -133,7 +134,7 @@ pub fn sent_requests<'a>(
 
 pub fn collect(world: &mut World) -> RunResult {
     let run = world.remove_resource::<Run>().expect("a run is collected once");
-    let Run { setup, clock, mut truth, workers, mut observations, event_loop, .. } = run;
+    let Run { setup, clock, mut truth, mut workers, mut observations, event_loop, .. } = run;
     let result = &mut observations.result;
     result.end_ns = clock.now_ns();
     let mut on_their_way = event_loop.as_ref().map_or(0, |events| events.sent.len() as u64);
@@ -146,6 +147,14 @@ pub fn collect(world: &mut World) -> RunResult {
     let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthRules, &View)>();
     for (id, (meters, in_flight, mut health, view)) in (0..).zip(query.iter_mut(world)) {
         let left = in_flight.arrivals(to_node(&sent, id, |sent| sent.0));
+        for ClientRequest { arrived_ns, demand, client, .. } in in_flight.kept() {
+            workers[0].kinds.record(
+                &setup,
+                (demand, client),
+                arrived_ns..result.end_ns,
+                Outcome::InFlight,
+            );
+        }
         if health.is_running {
             view.count_pool(&mut connections);
         }
@@ -168,6 +177,7 @@ pub fn collect(world: &mut World) -> RunResult {
         result.token_gap.merge(&worker.tokens.token_gap);
         result.output_tokens += worker.tokens.output_tokens;
         result.late += worker.tokens.late;
+        worker.kinds.add_to(result);
     }
     assemble(&setup, observations, &meters, on_their_way)
 }

@@ -9,6 +9,7 @@
 //! handed out: no rounding error accumulates, and a request arrives before an integer moment
 //! exactly if its real time does.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::key_parts::RecordedPrompt;
@@ -96,6 +97,8 @@ enum Process {
         split: Split,
         node: u32,
     },
+    /// Another process with its next arrival, and further ones.
+    With(Box<(ArrivalProcess, Nanos)>, VecDeque<Nanos>),
     Never,
 }
 
@@ -146,6 +149,17 @@ impl ArrivalProcess {
             }
         };
         Self(Process::Varying { rate, exponential, stream, clock, split: split.clone(), node })
+    }
+
+    /// With further arrivals at these moments.
+    #[must_use]
+    pub fn with(mut self, mut moments: Vec<Nanos>) -> Self {
+        if moments.is_empty() {
+            return self;
+        }
+        moments.sort_unstable();
+        let next_ns = self.next_ns();
+        Self(Process::With(Box::new((self, next_ns)), moments.into()))
     }
 
     /// When this node's next request arrives [ns since the start of the run]; [`Nanos::MAX`] once
@@ -214,6 +228,11 @@ impl ArrivalProcess {
                     return at_ns;
                 }
             },
+            Process::With(own, moments) => {
+                let (process, next_ns) = &mut **own;
+                let further_ns = moments.pop_front_if(|at_ns| *at_ns < *next_ns);
+                further_ns.unwrap_or_else(|| std::mem::replace(next_ns, process.next_ns()))
+            }
             Process::Never => Nanos::MAX,
         }
     }

@@ -123,6 +123,8 @@ pub struct RunResult {
     pub output_tokens: u64,
     /// Of these answers, those that missed a goal (`workload.goals`).
     pub late: u64,
+    /// Of measured requests by kind, and then of the usual ones; empty where all are usual.
+    pub kinds: Vec<KindResult>,
     /// Sum of the waits at servers of attempts that arrived there in the window and were completed in the run [ns].
     pub wait_sum_ns: u128,
     /// Sum of the service times of the same attempts [ns].
@@ -156,6 +158,14 @@ pub struct RunResult {
     pub frames: Vec<Frame>,
     /// Of the fleets behind this one, in the order of the scenario. Their requests are the calls of servers.
     pub behind: Vec<Arc<Self>>,
+}
+
+/// As in [`RunResult`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KindResult {
+    pub measured: Counts,
+    pub latency: LatencyTable,
+    pub latency_sum_ns: u128,
 }
 
 /// How requests were spread over the servers that took new ones, from samples in the measurement window.
@@ -254,7 +264,7 @@ pub struct NodeResult {
     pub dispatched: u64,
     /// Of those, to servers of other zones.
     pub crossed: u64,
-    /// Opened, where connections last.
+    /// Opened, where connections last or cost a handshake.
     pub connections: u64,
     /// Attempts beyond the first of their request.
     pub retried: u64,
@@ -262,7 +272,7 @@ pub struct NodeResult {
     pub retries_denied: u64,
     /// Requests sent to the fallback server.
     pub least_bad: u64,
-    /// Requests rejected because of `max_requests`.
+    /// Requests rejected because of `max_requests` or `max_pending`.
     pub over_limit: u64,
     pub efforts: Efforts,
     pub stays: Stays,

@@ -14,7 +14,7 @@ use crate::base::rng::{Purpose, Rng, Stream, stream};
 use crate::base::time::{Nanos, rounded};
 use crate::config::SessionsConfig;
 use crate::config::setup::Setup;
-use crate::model::distribution::ServiceSampler;
+use crate::config::setup::work::KindSetup;
 use crate::model::key_popularity::KeySampler;
 
 use super::sessions::OpenSession;
@@ -25,7 +25,7 @@ const OF_CLIENT: u32 = 1 << 31;
 
 #[derive(Clone, Debug)]
 pub struct Clients {
-    think: ServiceSampler,
+    kinds: Vec<KindSetup>,
     keys: Option<KeySampler>,
     sessions: Option<SessionsConfig>,
     /// When each sends its next request [ns], and its number. Those that wait for a response are not here.
@@ -44,9 +44,9 @@ pub struct Client {
 
 impl Clients {
     pub fn new(setup: &Setup, node: NodeId, is_up: bool) -> Option<Self> {
-        let closed_loop = setup.workload.closed_loop.as_ref()?;
+        let count = setup.kinds.iter().rfind(|kind| kind.think.is_some())?.clients_end;
         let mut clients = Self {
-            think: closed_loop.think.sampler(),
+            kinds: setup.kinds.clone(),
             keys: setup.keys,
             sessions: setup.workload.sessions,
             thinking: BinaryHeap::new(),
@@ -54,7 +54,7 @@ impl Clients {
             is_up,
             quantum_ns: setup.ticks.quantum_ns,
         };
-        for client in setup.split.numbers_of(node.0, closed_loop.clients) {
+        for client in setup.split.numbers_of(node.0, count) {
             let stream = stream(setup.seed, setup.replication, Purpose::Client, client);
             let session = OpenSession::new(OF_CLIENT + client);
             clients.all.insert(client, Client { stream, session });
@@ -66,7 +66,9 @@ impl Clients {
     /// A client thinks from `at_ns` on.
     pub fn think(&mut self, client: u32, at_ns: Nanos) {
         let Some(Client { stream, .. }) = self.all.get_mut(&client) else { return };
-        let thought = self.think.sample_ns(stream.next_u64());
+        let own = self.kinds.iter().find(|kind| client < kind.clients_end);
+        let think = own.and_then(|own| own.think.as_ref()).expect("each client is of a kind");
+        let thought = think.sample_ns(stream.next_u64());
         let thought_ns = rounded(thought).unwrap_or(thought as Nanos).max(1);
         let mut next_ns = at_ns.saturating_add(thought_ns);
         if !self.is_up {

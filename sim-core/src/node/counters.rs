@@ -1,6 +1,6 @@
 //! What load balancers count, and the buffers of the tasks that simulate them.
 
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 
 use bevy_ecs::prelude::Component;
 
@@ -12,7 +12,7 @@ use crate::base::time::Nanos;
 use crate::config::TokenGoals;
 use crate::config::setup::Setup;
 use crate::messages::{Dispatches, Response};
-use crate::model::result::{Counts, LoggedRequest, NodeResult, Outcome};
+use crate::model::result::{Counts, KindResult, LoggedRequest, NodeResult, Outcome, RunResult};
 use crate::model::session::Session;
 
 /// Pairs are: requests that arrived outside the measurement window, and in it.
@@ -95,6 +95,7 @@ pub struct WorkerBuffers {
     pub chosen: Vec<u32>,
     pub asked: Vec<ServerId>,
     pub tokens: TokenTimes,
+    pub kinds: KindCounters,
     /// Events in the present tick.
     pub events: u64,
     /// Health rules have something to do on the next quantum boundary.
@@ -135,6 +136,47 @@ impl TokenTimes {
             || gap.zip(gap_ns).is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
         self.late += u64::from(is_late);
         self.output_tokens += output as u64;
+    }
+}
+
+/// As [`RunResult::kinds`], as far as they have occurred.
+#[derive(Debug, Default)]
+pub struct KindCounters(Vec<KindResult>);
+
+impl KindCounters {
+    /// A request with these demand bits and this client has lasted for this time.
+    #[inline]
+    pub fn record(
+        &mut self,
+        setup: &Setup,
+        (demand, client): (u64, Option<u32>),
+        time: Range<Nanos>,
+        outcome: Outcome,
+    ) {
+        if setup.kinds.len() > 1 && setup.window().contains(&time.start) {
+            self.add(setup, setup.kind_of(demand, client), time.end - time.start, outcome);
+        }
+    }
+
+    #[cold]
+    fn add(&mut self, setup: &Setup, kind: usize, latency_ns: Nanos, outcome: Outcome) {
+        self.0.resize_with(setup.kinds.len(), KindResult::default);
+        let KindResult { measured, latency, latency_sum_ns } = &mut self.0[kind];
+        measured.arrived += 1;
+        measured.by_outcome[outcome as usize] += 1;
+        if outcome.has_latency() {
+            latency.record(latency_ns);
+            *latency_sum_ns += u128::from(latency_ns);
+        }
+    }
+
+    pub fn add_to(&self, result: &mut RunResult) {
+        result.kinds.resize_with(self.0.len().max(result.kinds.len()), KindResult::default);
+        for (all, own) in result.kinds.iter_mut().zip(&self.0) {
+            all.measured.add(&own.measured);
+            all.latency.merge(&own.latency);
+            all.latency_sum_ns += own.latency_sum_ns;
+        }
     }
 }
 

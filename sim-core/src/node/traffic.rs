@@ -46,7 +46,15 @@ impl Traffic {
         let Setup { seed, replication, .. } = *setup;
         // Servers of another fleet are the clients.
         let arrivals = if setup.callers.is_some() { &Arrivals::Nothing } else { arrivals };
-        let process = || ArrivalProcess::new(arrivals, &setup.split, node, seed, replication);
+        let coming_back = setup.plan.reconnects.iter().flat_map(|own| {
+            let gap_ns = own.within_ns / Nanos::from(own.clients.max(1));
+            let clients = setup.split.numbers_of(node.0, own.clients).into_iter();
+            clients.map(move |client| own.at_ns + Nanos::from(client) * gap_ns)
+        });
+        let process = || {
+            ArrivalProcess::new(arrivals, &setup.split, node, seed, replication)
+                .with(coming_back.collect())
+        };
         let mut traffic = Self {
             process: (!matches!(arrivals, Arrivals::Trace(_))).then(process),
             trace: VecDeque::new(),

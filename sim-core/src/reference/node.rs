@@ -15,7 +15,7 @@ use crate::engine::state::NodeStreams;
 use crate::messages::{Dispatch, Report};
 use crate::model::result::{Outcome, RunResult};
 use crate::model::session::Session;
-use crate::node::counters::NodeCounters;
+use crate::node::counters::{KindCounters, NodeCounters};
 use crate::node::gossip::GossipState;
 use crate::node::health::HealthRules;
 use crate::node::health::pacing::MISSES;
@@ -46,6 +46,7 @@ pub struct Node<'a> {
     pub latencies_ns: Vec<(bool, Nanos)>,
     /// Requests that have ended: when [ns], whose, and how.
     pub ended: Vec<(Nanos, Session, Outcome)>,
+    kinds: KindCounters,
     pub traffic: Traffic,
     pub streams: NodeStreams,
     /// Requests with an attempt, by the number of their first one.
@@ -86,6 +87,7 @@ impl<'a> Node<'a> {
             meters: NodeCounters::default(),
             latencies_ns: Vec::new(),
             ended: Vec::new(),
+            kinds: KindCounters::default(),
             traffic: Traffic::new(setup, arrivals, id),
             streams,
             requests: BTreeMap::new(),
@@ -234,6 +236,7 @@ impl<'a> Node<'a> {
         let is_measured = self.is_measured(request);
         self.meters.end(is_measured, outcome);
         self.ended.push((at_ns, request.session, outcome));
+        self.kinds.record(self.setup, (request.demand, None), request.arrived_ns..at_ns, outcome);
         if outcome.has_latency() {
             let latency_ns = at_ns - request.arrived_ns;
             self.meters.latency_sum_ns[usize::from(is_measured)] += u128::from(latency_ns);
@@ -256,12 +259,15 @@ impl<'a> Node<'a> {
         self.hedge_budget.earn();
         let number = setup.workload.sessions.map(|_| request.session.number);
         let connections = self.rules.connections.as_mut();
-        request.connection = connections.map_or(0, |connections| connections.draw(number));
+        request.connection = connections.map_or(0, |all| all.draw(setup, number, at_ns));
         let connected = self.rules.connected(request.connection, at_ns);
         let under_way = self.requests.len() + self.waiting.len();
-        if setup.health.max_requests.is_some_and(|most| under_way >= most as usize) {
+        if setup.health.most_under_way().is_some_and(|most| under_way >= most) {
             self.meters.over_limit += 1;
             return self.close(&request, Outcome::Rejected, at_ns);
+        }
+        if setup.health.has_no_connection(under_way) {
+            return self.wait(request, events);
         }
         if let Some(server) = connected.or_else(|| self.keeper(at_ns, request.session, None)) {
             return self.open(request, server, events);
@@ -276,15 +282,19 @@ impl<'a> Node<'a> {
                 if self.waiting.len() < limit as usize
                     && !(is_only_for_full && self.view.healthy() == 0) =>
             {
-                let serial = self.waited;
-                self.waited += 1;
-                self.waiting.push_back((serial, request));
-                self.rules.track.detection.queued += 1;
-                let timeout = Event::QueueTimeout { node: self.id, serial };
-                events.add_after(wait_limit(setup).0, timeout);
+                self.wait(request, events);
             }
             _ => self.close(&request, Outcome::Rejected, at_ns),
         }
+    }
+
+    fn wait(&mut self, request: Request, events: &mut Events) {
+        let serial = self.waited;
+        self.waited += 1;
+        self.waiting.push_back((serial, request));
+        self.rules.track.detection.queued += 1;
+        let at_ns = events.now_ns.saturating_add(wait_limit(self.setup).0);
+        events.add(at_ns, Event::QueueTimeout { node: self.id, serial });
     }
 
     /// A request has waited too long for a server, unless it has been sent since.
@@ -309,8 +319,22 @@ impl<'a> Node<'a> {
 
     /// Sends waiting requests, in order, while the policy finds a server with room.
     pub fn serve_waiting(&mut self, events: &mut Events) {
+        let (health, at_ns) = (&self.setup.health, events.now_ns);
+        // These wait only for a connection.
+        while !matches!(health.on_no_server, OnNoServer::Queue { .. })
+            && !health.has_no_connection(self.requests.len())
+            && let Some((_, request)) = self.waiting.pop_front()
+        {
+            let connected = self.rules.connected(request.connection, at_ns);
+            let bound = connected.or_else(|| self.keeper(at_ns, request.session, None));
+            match bound.or_else(|| self.choose_first(at_ns, request.key)) {
+                Some(server) => self.open(request, server, events),
+                None => self.close(&request, Outcome::Rejected, at_ns),
+            }
+        }
         let mut misses = 0;
         while misses < MISSES
+            && !health.has_no_connection(self.requests.len())
             && let Some((_, request)) = self.waiting.front().cloned()
             && let Some(server) = self
                 .rules
@@ -333,7 +357,17 @@ impl<'a> Node<'a> {
 
     pub fn finish(&mut self, now: &Now<'_>, result: &mut RunResult) {
         let waiting = self.waiting.iter().map(|(_, request)| request);
-        let left = self.requests.values().chain(waiting).map(|request| request.arrived_ns);
+        let left = self.requests.values().chain(waiting);
+        for Request { arrived_ns, demand, .. } in left.clone() {
+            self.kinds.record(
+                self.setup,
+                (*demand, None),
+                *arrived_ns..result.end_ns,
+                Outcome::InFlight,
+            );
+        }
+        self.kinds.add_to(result);
+        let left = left.map(|request| request.arrived_ns);
         let detection = self.rules.finish(now, &self.view);
         outcome::add_node(now.setup, result, self.meters.clone(), detection, left);
     }

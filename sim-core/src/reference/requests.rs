@@ -81,17 +81,14 @@ impl Node<'_> {
         self.view.states[server].own += 1;
         self.index.on_send(server, &self.view.states[server], at_ns);
         self.rules.sent(server, at_ns, &mut self.view);
-        let connection = self.request(name).connection;
-        let connections = self.rules.connections.as_mut().filter(|_| !is_hedge);
-        if connections.is_some_and(|all| all.send(setup, connection, server, at_ns)) {
-            self.meters.connections += 1;
-        }
+        let connection = Some(self.request(name).connection).filter(|_| !is_hedge);
+        let opens = self.rules.connect(setup, connection, server, at_ns, &mut self.meters);
         let session = self.request(name).session;
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
             sessions.send(setup, &Visit { at_ns, session, server });
         }
         let request = self.request(name);
-        let demand = setup.attempt_demand(request.demand, request.sent.len());
+        let demand = setup.sent_demand((request.demand, None), request.sent.len(), server, opens);
         request.sent.push(Sent { number, server, at_ns, is_hedge, is_awaited: true });
         let hedges = request.sent.iter().filter(|sent| sent.is_hedge).count();
         let attempt = Attempt { node, request: name, number, demand, ..Attempt::default() };
@@ -312,6 +309,8 @@ impl Node<'_> {
     ) {
         let times_ns = [sent.at_ns, events.now_ns];
         self.rules.give_up(sent.server, times_ns, is_blamed, &mut self.view);
+        let connection = self.request(name).connection;
+        self.rules.connections.iter_mut().for_each(|all| all.give_up(connection, sent.at_ns));
         self.release(name, sent, status, events.now_ns);
         if self.setup.workload.attempts.cancel_on_timeout {
             self.cancel(sent, events);

@@ -46,13 +46,15 @@ const LINES: &[&[&str]] = &[
     &["", "", "discovery.merge_window = '12ms'"],
     &["", "", "", "trust = { factor = 1.1, min_answers = 2, strikes = 1 }"],
     &["", "panic_threshold = 0", "panic_threshold = 0.9"],
-    &["", "", "", "", "max_requests = 9"],
+    &["", "", "", "", "", "max_requests = 9", "max_connections = 6", "max_connections = 4\nmax_pending = 3\nmax_requests = 5"],
     &["", "on_no_server = 'least_bad'", "on_no_server.queue = { limit = 20, timeout = '15ms' }", "on_no_server.queue = { paced = false, only_full = true }"],
     &["", "", "chaos = { rate = '30/s', for = '30ms', kinds = ['crash', 'slow', 'fail_fast', 'flap', 'capacity', 'drain'] }", "chaos = { rate = '50/s', for = '40ms', kinds = ['heartbeat_loss', 'heartbeat_delay', 'lie', 'inconsistent'] }", "chaos = { rate = '20/s', for = '25ms', seed = 7, kinds = ['node_crash', 'node_leave', 'partition', 'crash'] }"],
     &["", "", "faults = [{ at = '40ms', partition = { a = { nodes = '0..1' }, b = { servers = '50%' } }, for = '50ms' }]", "faults = [{ at = '50ms', crash = { servers = '100%', silent = true }, for = '30ms' }]", "faults = [{ at = '50ms', crash = { servers = '50%', vanish = true }, for = '40ms' }]", "faults = [{ at = '40ms', add = { group = 'a', count = 2 } }, { at = '90ms', remove = { servers = '0..1' } }, { at = '60ms', node_join = { nodes = '1..2' } }]", "faults = [{ at = '40ms', restart = { servers = '0..2', every = '15ms', down = '10ms' } }]", "faults = [{ at = '40ms', restart = { servers = '50%', every = '9ms', grace = '0s', down = '25ms' } }]", "faults = [{ at = '30ms', flap = { servers = '0..1', period = '20ms', up = 0.3, silent = true } , for = '90ms' }, { at = '70ms', slow = { servers = '1..2', service = '11ms' } }]", "faults = [{ at = '50ms', add = { name = 'c', capacity = 2, speed = 2.0, weight = 2.0, service.constant.mean = '4ms' } }, { at = '90ms', remove = { servers = '0..1', grace = '2ms' } }, { at = '100ms', node_leave = { nodes = '0..1' } }]", "faults = [{ at = '40ms', heartbeat_loss = { servers = '50%', share = 0.5 } }, { at = '60ms', lie = { servers = '0..1', load = 0.5 } }]", "faults = [{ at = '40ms', fail_fast = { servers = '100%', checks = 'pass' }, for = '40ms' }]"],
     &["", "", "", "workload.sessions = { count = 8 }", "workload.sessions = { count = 30, requests = 5 }"],
     &["", "sticky.by = 'cookie'", "sticky = { by = 'table', idle = '30ms' }", "sticky = { by = 'cookie', life = '40ms', when_full = 'move', draining = 'move' }"],
     &["", "", "", "workload.connections = { per_node = 1 }", "workload.connections = { per_node = 4, max_age = '40ms' }"],
+    &["", "", "faults = [{ at = '60ms', reconnect = { clients = 40, within = '10ms' } }, { at = '120ms', reconnect.clients = 0 }]"],
+    &["", "", "", "requests = [{ name = 'slow', share = 0.1, service.exponential.mean = '20ms' }, { name = 'quick', share = 0.5, service.constant.mean = '1ms' }]"],
 ];
 
 /// Three in four scenarios have no zones.
@@ -143,6 +145,9 @@ pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
         let scaled = "{ autoscale = { target = '40%', min = 1, max = 12, start = '8ms', every = '10ms', \
                       tolerance = 0.3, down_after = '25ms' },";
         servers = servers.replacen('{', scaled, 1);
+    }
+    if seed % 5 == 2 {
+        servers = servers.replace("backlog", "handshake = '3ms', backlog");
     }
     let mut zones = "";
     if seed % 4 == 1 {
@@ -259,6 +264,9 @@ const OCCURRENCES: &[Occurrence] = &[
     }),
     ("across zones", 30, |_, r| any(r, |node| node.crossed > 0)),
     ("too many requests at once", 10, |_, r| any(r, |node| node.over_limit > 0)),
+    ("waits for a connection", 10, |s, r| s.health.max_connections.is_some() && any(r, |node| node.detection.queued > 0)),
+    ("kinds of requests", 20, |_, r| r.kinds.iter().filter(|kind| kind.measured.arrived > 0).count() == 3),
+    ("handshakes of clients that come back", 2, |s, _| s.has_handshakes() && !s.plan.reconnects.is_empty()),
     ("fallback server", 5, |_, r| any(r, |node| node.least_bad > 0)),
 ];
 

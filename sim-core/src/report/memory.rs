@@ -121,12 +121,12 @@ fn queues_bytes(scenario: &Scenario) -> f64 {
     let capacity = scenario.capacity_per_s();
     let rate = Some(scenario.arrivals_per_s()).filter(|rate| !rate.is_nan()).unwrap_or(capacity);
     let workload = &scenario.workload;
-    let clients = workload.closed_loop.as_ref().map_or(0, |all| all.clients);
+    let clients = scenario.closed_loops().flatten().map(|all| f64::from(all.clients)).sum::<f64>();
     let duration_s = seconds(scenario.duration_ns);
     // Clients in a closed loop send nothing more while they wait.
     let open = workload.arrivals.mean_rate(scenario.duration_ns);
     let waiting = waiting(scenario, if open.is_nan() { capacity } else { open });
-    let served = (scenario.slots() as f64).min(rate * duration_s) + f64::from(clients);
+    let served = (scenario.slots() as f64).min(rate * duration_s) + clients;
     let timers =
         workload.attempts.deadline_ns().map_or(0.0, |ns| rate * seconds(ns).min(duration_s));
     let is_general = scenario.policies.iter().any(|policy| scenario.needs_general_loop(policy));

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::columns::{METRICS, Metric};
+use super::columns::{METRICS, Metric, metric};
 use super::stability::{Growth, Verdict, judge};
 use crate::base::latency_table::LatencyTable;
 use crate::base::statistics::{
@@ -15,7 +15,7 @@ use crate::base::statistics::{
 };
 use crate::base::text::unique;
 use crate::config::{FleetBehind, PolicyConfig, Scenario};
-use crate::model::result::RunResult;
+use crate::model::result::{KindResult, Outcome, RunResult};
 
 /// A latency is a lower bound if an unfinished request has waited as long: the shortest of these waits, the number of such
 /// requests, and of all.
@@ -85,18 +85,39 @@ pub struct Figures {
     /// In the order of [`METRICS`]; `None` if unknown.
     pub metrics: Vec<Option<f64>>,
     pub growth: Growth,
-    /// Of the fleets behind, in the order of the scenario.
+    /// Of the fleets behind, in the order of the scenario, and then of the kinds of requests.
     pub behind: Vec<Self>,
 }
 
 impl Figures {
     pub fn of(scenario: &Scenario, result: &RunResult) -> Self {
-        let value =
-            |metric: &Metric| (metric.get)(scenario, result).filter(|value| value.is_finite());
-        let metrics = METRICS.iter().map(value).collect();
+        let value = |metric: &Metric, result: &RunResult| {
+            (metric.get)(scenario, result).filter(|value| value.is_finite())
+        };
+        let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
         let behind = result.behind.iter().enumerate();
-        let behind = behind.map(|(place, own)| Self::of(&scenario.to_run(place), own)).collect();
-        Self { metrics, growth: Growth::of(scenario, result), behind }
+        let behind = behind.map(|(place, own)| Self::of(&scenario.to_run(place), own));
+        let kinds = (0..scenario.kind_names().count()).map(|kind| {
+            let KindResult { measured, latency, latency_sum_ns } =
+                result.kinds.get(kind).cloned().unwrap_or_default();
+            let unfinished_ns = result.unfinished_ns.filter(|_| measured.of(Outcome::InFlight) > 0);
+            let own = RunResult {
+                measured,
+                latency,
+                latency_sum_ns,
+                unfinished_ns,
+                ..RunResult::default()
+            };
+            let mut metrics: Vec<_> =
+                METRICS[..of_kinds()].iter().map(|metric| value(metric, &own)).collect();
+            metrics.resize(METRICS.len(), None);
+            Self { metrics, ..Self::default() }
+        });
+        Self {
+            metrics,
+            growth: Growth::of(scenario, result),
+            behind: behind.chain(kinds).collect(),
+        }
     }
 
     /// The value of the metric with this name.
@@ -129,22 +150,29 @@ fn place(name: &str) -> Option<usize> {
     METRICS.iter().position(|metric| metric.name == name)
 }
 
+/// So many metrics, from the first on, are known of each kind of requests: how they ended, and when.
+fn of_kinds() -> usize {
+    place(UNFINISHED[0]).expect("a metric") + 1
+}
+
 /// Where the value of a metric is in [`Figures`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Place {
-    /// A fleet behind.
+    /// A fleet behind, or a kind of requests.
     fleet: Option<usize>,
     metric: usize,
 }
 
 impl Place {
-    /// That of `utilisation`, or of `database.utilisation`.
+    /// That of `utilisation`, of `database.utilisation`, or of `export.success_rate`.
     pub fn of(scenario: &Scenario, name: &str) -> Option<Self> {
-        let (fleet, metric) = match name.rsplit_once('.') {
-            Some((fleet, metric)) => (Some(scenario.place_of(fleet)?), metric),
-            None => (None, name),
+        let Some((whose, metric)) = name.rsplit_once('.') else {
+            return Some(Self { fleet: None, metric: place(name)? });
         };
-        Some(Self { fleet, metric: place(metric)? })
+        let metric = place(metric)?;
+        let kind = scenario.kind_names().position(|kind| kind == whose);
+        let kind = kind.filter(|_| metric < of_kinds()).map(|kind| scenario.behind.len() + kind);
+        Some(Self { fleet: Some(scenario.place_of(whose).or(kind)?), metric })
     }
 }
 
@@ -283,7 +311,16 @@ impl Results {
     pub fn reported(&self) -> Vec<&'static Metric> {
         let named = |metric: &&Metric| self.metrics.iter().any(|other| other.name == metric.name);
         let own = METRICS.iter().filter(|metric| self.metrics.is_empty() || named(metric));
-        own.chain(self.metrics.iter().copied().filter(|m| place(m.name).is_none())).collect()
+        let first = self.points.first().filter(|_| self.metrics.is_empty());
+        let kinds = first.into_iter().flat_map(|first| first.scenario.kind_names());
+        let of_kinds = kinds.flat_map(|kind| {
+            METRICS[..of_kinds()]
+                .iter()
+                .filter_map(move |own| metric(&format!("{kind}.{}", own.name)))
+        });
+        own.chain(self.metrics.iter().copied().filter(|m| place(m.name).is_none()))
+            .chain(of_kinds)
+            .collect()
     }
 
     /// The runs of all points, those that several share counted for each.

@@ -47,7 +47,7 @@ impl Cause {
     const EJECTED: Self = Self("ejected servers", "too many servers are taken out for failing: more failures until one goes out keep them, or a limit on how many may");
     const SEEM_FULL: Self = Self("all seem full", "by their last reports all servers are full: more frequent heartbeats help, or `capacity_gate = false`");
     const NO_SERVER: Self = Self("no server available", "there was no server, or no load balancer, that could take them");
-    const OVER_LIMIT: Self = Self("limit of the load balancer", "a load balancer has so many requests under way that it answers errors to others: a higher `max_requests` helps");
+    const OVER_LIMIT: Self = Self("limit of the load balancer", "a load balancer has so many requests under way that it answers errors to others: a higher `max_requests` or `max_pending` helps");
     const DOWN: Self = Self("servers that are down", "it sends to servers that are down until it notices: more frequent health checks or heartbeats help");
     const TIMED_OUT: Self = Self("timeouts", "clients give up before the answer comes: health checks with a timeout help if servers hang, more servers if these are full");
     const WAVES: Self = Self("crashes in waves", "a server that crashes or is restarted because it is busy leaves its load to the others, and they follow: least connections helps, or a longer timeout of the liveness probe");
@@ -67,6 +67,11 @@ impl Cause {
         } else {
             self
         }
+    }
+
+    /// Whether requests wait or fail for want of room, not because something is broken.
+    fn is_of_load(self) -> bool {
+        ![Self::DOWN, Self::DIED, Self::NODES_DIED, Self::ERRORS, Self::WAVES].contains(&self)
     }
 
     /// Of the failed requests with the most frequent outcome.
@@ -95,6 +100,8 @@ struct Knowledge {
     may_herd: bool,
     /// What servers read again is what makes latencies bad.
     forgetful: Option<Cause>,
+    /// All servers together could do what arrives.
+    has_enough: bool,
     /// Length of the measurement window.
     window_s: f64,
 }
@@ -115,7 +122,9 @@ fn cause(
     let load = count("offered_load");
     Some(match verdict {
         Verdict::Stable => return knowledge.forgetful,
-        _ if count("breakdowns_total") > 0.0 && load < 1.0 => Cause::WAVES,
+        _ if count("breakdowns_total") > 0.0 && (load < 1.0 || knowledge.has_enough) => {
+            Cause::WAVES
+        }
         Verdict::Failing => of_failures(),
         Verdict::Refusing => why_refused(knowledge, count),
         Verdict::Backlogged => knowledge.forgetful.unwrap_or(Cause::BACKLOG),
@@ -213,7 +222,8 @@ impl Point {
         let forgetful = self.read_again().filter(|_| !is_other).map(|_| Cause::FORGETFUL);
         let window = scenario.window();
         let window_s = seconds(window.end - window.start);
-        let knowledge = Knowledge { has_reports, may_herd, forgetful, window_s };
+        let has_enough = scenario.arrivals_per_s() < scenario.capacity_per_s();
+        let knowledge = Knowledge { has_reports, may_herd, forgetful, has_enough, window_s };
         let cause = cause(self.verdict()?, knowledge, |name| self.mean(name));
         cause.map(|cause| cause.under(scenario))
     }
@@ -288,6 +298,52 @@ impl Point {
         servers.iter().find(is_tight)?.limit
     }
 
+    /// Why there are too few servers although nothing is broken, if an autoscaler decides that.
+    fn of_autoscaler(&self) -> Option<String> {
+        let scenario = &self.scenario;
+        let most =
+            self.mean("servers_max").filter(|_| scenario.is_scaled() && scenario.is_calm())?;
+        let why = if most < f64::from(scenario.server_count()) {
+            "grows too slowly: larger steps help (`behavior.scaleUp`), a lower target, or a higher minimum"
+        } else {
+            "is at its maximum: a higher one helps (`maxReplicas`)"
+        };
+        if self.mean("breakdowns_total") > Some(0.0) {
+            return Some(format!(
+                "busy servers are restarted by their liveness probe or crash, one after the other, and the autoscaler {why}"
+            ));
+        }
+        let window_s = seconds(scenario.window().end - scenario.window().start);
+        let is_short = self.mean("short_of_servers_s")? > window_s / 2.0;
+        is_short.then(|| format!("{most:.0} servers are too few, and the autoscaler {why}"))
+    }
+
+    /// What connections have to do with it, if they do: there are too few, or too many are new.
+    fn of_connections(&self, health: &HealthConfig) -> Option<String> {
+        let count = |name: &str| self.mean(name).unwrap_or(0.0);
+        let waited = count("queued_total") + count("over_limit_total");
+        if let Some(most) = health.max_connections
+            && health.max_requests.is_none_or(|requests| most <= requests)
+            && waited > MUCH * count("arrived")
+            && count("utilisation") < BUSY
+            && self.tight_limit().is_none()
+        {
+            let others = health.max_pending.map_or("others wait".to_owned(), |pending| {
+                format!("{pending} requests wait, and others get errors")
+            });
+            return Some(format!(
+                "all {most} connections of a load balancer are in use while servers have room; {others}: a higher \
+                 `max_connections` helps, or a shorter timeout if servers hang"
+            ));
+        }
+        let handshakes_ns =
+            self.scenario.servers[0].handshake_ns? as f64 * count("connections_opened_total");
+        (handshakes_ns > MUCH * count("arrived") * self.scenario.service_ns_mean()).then(|| {
+            "servers are busy with new connections, and who gives up opens another one: clients that take longer to come \
+             back help, or a longer timeout".to_owned()
+        })
+    }
+
     /// The number of the fleet in which requests fail, if clients notice: those in front of it pass on what it answers. 0 is
     /// the fleet in front.
     pub fn broken(&self) -> Option<usize> {
@@ -342,6 +398,10 @@ impl Point {
                 fault.kind.hits_nodes() == nodes && fault.hits_all(scenario, number)
             })
         };
+        let of_connections = || self.of_connections(&health).filter(|_| cause.is_of_load());
+        if let Some(text) = self.of_autoscaler().or_else(of_connections) {
+            return Some(text);
+        }
         let text = match cause.under(scenario) {
             Cause::FORGETFUL => return Some(self.forgets(cause.1)),
             Cause::UNFINISHED if !is_calm => {
@@ -392,7 +452,9 @@ impl Point {
                      (`maxconn`, `max_conns`; here `servers.0.limit`)"
                 ));
             }
-            Cause::OVER_LIMIT if let Some(most) = health.max_requests => {
+            Cause::OVER_LIMIT
+                if let (Some(most), None) = (health.max_requests, health.max_connections) =>
+            {
                 return Some(format!(
                     "a load balancer has {most} requests under way, its limit, and answers errors to all others: a higher \
                      `max_requests` helps"
@@ -413,7 +475,8 @@ mod tests {
         let always = [("arrived", 1000.0), ("service_ms_mean", 10.0), ("ok", 900.0)];
         let metrics = metrics.iter().chain(&always);
         let mean = |name: &str| Some(metrics.clone().find(|(n, _)| *n == name)?.1);
-        let knowledge = Knowledge { has_reports: true, may_herd, forgetful: None, window_s: 100.0 };
+        let knowledge =
+            Knowledge { has_reports: true, may_herd, window_s: 100.0, ..Knowledge::default() };
         words(verdict, cause(verdict, knowledge, mean), mean)
     }
 

@@ -9,6 +9,7 @@ use crate::config::{PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::model::result::RunResult;
 use crate::report::columns::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric};
+use crate::report::results::{Figures, Place};
 
 #[test]
 fn fleets_behave_as_described() {
@@ -97,6 +98,9 @@ fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<Stri
 /// `ok`, or of a part `server[0].picks`, or the sum over `server[0..5].picks`.
 pub fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64> {
     let Some((part, column)) = name.split_once("].") else {
+        if let Some(place) = Place::of(scenario, name).filter(|_| name.contains('.')) {
+            return Figures::of(scenario, result).value_at(place);
+        }
         return (metric(name).unwrap_or_else(|| panic!("no metric {name}")).get)(scenario, result);
     };
     let (kind, ids) = part.split_once('[').expect("a part");

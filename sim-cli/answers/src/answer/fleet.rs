@@ -2,7 +2,7 @@
 
 use sim_core::base::time::{Nanos, seconds};
 use sim_core::config::{
-    Avoid, EjectionCap, HealthConfig, PolicyConfig, Scenario, ServerGroup, StickyBy,
+    Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup, StickyBy,
 };
 use sim_core::document::one_of::Alternatives;
 use sim_core::report::memory;
@@ -98,7 +98,8 @@ pub fn summary(scenario: &Scenario) -> String {
             scenario.servers.iter().enumerate().flat_map(|(i, g)| group(scenario, i, g))
         ),
         block("zones", zones(scenario)) + &block("behind", layers::loads(scenario)),
-        if has_own { attempts(scenario) } else { String::new() },
+        block("requests", scenario.requests.iter().map(kind))
+            + &if has_own { attempts(scenario) } else { String::new() },
         scenario.policies.iter().map(PolicyConfig::name).collect::<Vec<_>>().join(", "),
         (0..scenario.policies.len())
             .filter_map(|policy| system(scenario, policy))
@@ -121,6 +122,15 @@ fn block(label: &str, lines: impl IntoIterator<Item = String>) -> String {
         .enumerate()
         .map(|(i, line)| format!("{:<10} {line}\n", if i == 0 { label } else { "" }));
     lines.collect::<String>() + rest
+}
+
+/// A kind of requests, and who sends them.
+fn kind(RequestKind { name, share_ppm, closed_loop, service }: &RequestKind) -> String {
+    let share = (*share_ppm > 0).then(|| format!("{} % of the load", f64::from(*share_ppm) / 1e4));
+    let clients =
+        closed_loop.as_ref().map(|own| counted(own.clients.into(), "client") + " beside the load");
+    let whose = share.into_iter().chain(clients).collect::<Vec<_>>().join(" and ");
+    format!("{name}: {whose}, service {} on average", rounded(service.mean_ns()))
 }
 
 /// What a server remembers, and what it takes longer if it does not.
@@ -168,7 +178,14 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
         format!(" (at most {}, for {} % {what})", autoscale.max, autoscale.target_percent)
     });
     let remembered = remembered(group);
-    [format!("{name}{servers}{most} with {slots}; {queue}"), format!("  {times}{remembered}")]
+    let handshake = group
+        .handshake_ns
+        .map(|ns| format!("; {} for a new connection", duration(ns)))
+        .unwrap_or_default();
+    [
+        format!("{name}{servers}{most} with {slots}; {queue}"),
+        format!("  {times}{remembered}{handshake}"),
+    ]
 }
 
 /// Who is in each zone, and the rule between them.

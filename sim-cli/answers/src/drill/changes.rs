@@ -2,8 +2,10 @@
 
 use std::sync::LazyLock;
 
-use sim_core::config::ServerGroup;
-use sim_core::document::tables::lay;
+use sim_core::config::{Scenario, ServerGroup};
+use sim_core::document::reader::covers;
+use sim_core::document::tables::{at, lay, set};
+use sim_core::document::toml_tree::name;
 use toml::{Table, Value};
 
 const TWICE: &str = "{twice}";
@@ -76,7 +78,8 @@ impl Change {
         let (mut own, mut others) = (Vec::new(), Vec::new());
         flatten("", &self.settings, &mut own);
         flatten("", &other.settings, &mut others);
-        let is_apart = others.iter().all(|(key, _)| own.iter().all(|(known, _)| known != key));
+        let meets = |key: &str| own.iter().any(|(own, _)| covers(own, key) || covers(key, own));
+        let is_apart = !others.iter().any(|(key, _)| meets(key));
         let mut settings = self.settings.clone();
         lay(&mut settings, other.settings.clone());
         let line = format!("{}  +  {}", self.line, other.line);
@@ -117,6 +120,27 @@ impl Change {
             Some(_) if self.most_retries().is_none_or(|most| most > RETRIES_FEW) => 3.0,
             Some(_) => 2.0,
         }
+    }
+
+    /// As it is for a fleet; `None` if it raises a limit that this does not have, or that is higher there.
+    pub fn fitted(mut self, scenario: &Scenario) -> Option<Self> {
+        let ServerGroup { autoscale, by_zone, .. } = &scenario.servers[0];
+        let doubles = at(&self.settings, "servers.0.count").is_some();
+        // Twice the servers are twice those of each zone.
+        for (zone, count) in by_zone.iter().filter(|_| doubles) {
+            let key = format!("servers.0.count.{}", name(zone));
+            set(&mut self.settings, &key, &(2 * count).to_string());
+        }
+        let limits = [
+            ("max_connections", scenario.balancer(0).health.max_connections),
+            ("servers.0.autoscale.max", autoscale.map(|own| own.max)),
+        ];
+        let raises = |(key, today): (&str, Option<u32>)| {
+            let new = at(&self.settings, key).and_then(Value::as_integer);
+            new.is_none_or(|new| today.is_some_and(|today| i64::from(today) < new))
+        };
+        let is_slow = autoscale.is_some_and(|own| own.up.is_some());
+        (limits.into_iter().all(raises) && (is_slow || !self.sets("up"))).then_some(self)
     }
 
     /// Whether it sets this key of the load balancer.

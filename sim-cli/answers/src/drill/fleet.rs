@@ -199,6 +199,7 @@ impl<'a> Fleet<'a> {
             let of_pods = are_pods(system, group).then(|| changes("pods", group.count, has_fleets));
             let own = changes(section(system, group), group.count, has_fleets).into_iter();
             let all = own.chain(of_pods.into_iter().flatten());
+            let all = all.filter_map(|change| change.fitted(scenario));
             let has_tokens = group.conduct.tokens.is_some();
             all.map(|own| if has_tokens { own.for_engines() } else { own }).collect::<Vec<_>>()
         };
@@ -266,7 +267,7 @@ impl<'a> Fleet<'a> {
     }
 
     /// What the words in braces mean here; `None`: the fleet lacks it.
-    fn words(&self) -> [(&'static str, Option<String>); 10] {
+    fn words(&self) -> [(&'static str, Option<String>); 12] {
         let servers = self.scenario.configured_count();
         let zones = self.scenario.server_zones();
         // Not those of a trace.
@@ -285,7 +286,13 @@ impl<'a> Fleet<'a> {
         let every_ns = self.stretch * RESTART_NS / u64::from(servers.max(1));
         let tenth = format!("0..{}", (servers / 10).max(1));
         let has_tokens = first.conduct.tokens.is_some();
+        let connections = self.scenario.balancer(0).attempts.connections.and_then(|own| {
+            first.handshake_ns.and(own.per_node.checked_mul(self.scenario.nodes.count))
+        });
+        let scaled = format_duration(self.begin_ns() + self.stretch * 180 * SECOND);
         [
+            ("\"{clients}\"", connections.map(|count| count.to_string())),
+            ("{scaled}", first.autoscale.map(|_| scaled)),
             ("{engine}", has_tokens.then(|| "engine".to_owned())),
             ("{group}", first.name.clone().filter(|_| has_tokens)),
             ("{node}", are_pods(self.system, first).then(|| tenth.clone())),
@@ -302,11 +309,11 @@ impl<'a> Fleet<'a> {
     /// With the words of this fleet in place of those in braces; `None` if it lacks what is meant.
     fn filled(&self, accident: &Accident, words: &[(&str, Option<String>)]) -> Option<Accident> {
         let mut filled = accident.clone();
+        let mut faults: Vec<String> = filled.faults.iter().map(Table::to_string).collect();
         let mut texts: Vec<&mut String> =
             filled.settings.iter_mut().map(|(_, value)| value).collect();
         texts.push(&mut filled.name);
-        texts.extend(&mut filled.fleet);
-        filled.faults.iter_mut().for_each(|fault| add_texts(fault, &mut texts));
+        texts.extend(filled.fleet.iter_mut().chain(&mut faults));
         for text in texts {
             for (word, value) in words {
                 if text.contains(word) {
@@ -314,6 +321,7 @@ impl<'a> Fleet<'a> {
                 }
             }
         }
+        filled.faults = faults.iter().map(|fault| fault.parse().ok()).collect::<Option<_>>()?;
         Some(self.lasting(filled))
     }
 
@@ -455,16 +463,6 @@ fn timed(faults: &[Table], begin_ns: Nanos, lasts_ns: Nanos) -> String {
         fault.insert("at".to_owned(), format_duration(begin_ns.saturating_add(at_ns)).into());
     }
     Value::from(faults).to_string()
-}
-
-fn add_texts<'a>(table: &'a mut Table, found: &mut Vec<&'a mut String>) {
-    for (_, value) in table {
-        match value {
-            Value::String(text) => found.push(text),
-            Value::Table(table) => add_texts(table, found),
-            _ => {}
-        }
-    }
 }
 
 /// Whether a fault takes all servers or all load balancers away at once: then nothing helps.

@@ -42,6 +42,8 @@ pub struct Objective {
     /// The longest p99 [ms].
     p99_ms: f64,
     limits: Limits,
+    /// Queues of the calm fleet grow: its p99 is no measure then.
+    is_sick: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +88,7 @@ impl Objective {
             // Over time, only whole answers are known.
             p99_ns: limit(METRIC).map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
         };
-        Self { bounds, is_given: !given.is_empty(), p99_ms, limits }
+        Self { bounds, is_given: !given.is_empty(), p99_ms, limits, is_sick: !calm.is_steady() }
     }
 
     pub fn mark(&self, point: &Point) -> Mark {
@@ -94,7 +96,7 @@ impl Objective {
             let spared = if bound.metric == ANSWERED { doomed(point) } else { 0.0 };
             meets(bound, point.mean(&bound.metric).map(|mean| mean + spared))
         };
-        if !self.bounds.iter().all(holds) {
+        if !self.bounds.iter().all(holds) || self.is_sick && !point.is_steady() {
             Mark::Breaks
         } else if self.trouble_ns(point) > 0 {
             Mark::Briefly

@@ -86,7 +86,7 @@ impl Search<'_> {
         let scenario = &self.fleet.scenario;
         let servers = scenario.configured_count();
         // Unknown where an autoscaler or the clients decide.
-        let is_known = !scenario.is_scaled() && scenario.workload.closed_loop.is_none();
+        let is_known = !scenario.is_scaled() && scenario.closed_loops().flatten().count() == 0;
         let offered = scenario.offered_per_s().filter(|offered| is_known && *offered > 0.0);
         let room = offered.map_or(f64::INFINITY, |offered| {
             (BUSY_MOST * scenario.capacity_per_s() / offered).max(1.0)

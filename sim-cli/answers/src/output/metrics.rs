@@ -14,7 +14,7 @@ const EVENTS: &str = "full refused rejected timed_out lost failed in_flight queu
 type Feature = fn(&Scenario) -> bool;
 
 /// Features of a scenario, and the metrics that are about them.
-const FEATURES: [(Feature, &str); 15] = [
+const FEATURES: [(Feature, &str); 16] = [
     (|s| !s.is_calm(), "detection_ms_mean false_failures_total"),
     (|s| s.health.outlier_ejection.is_some(), "ejections_total"),
     (|s| s.reports.trust.is_some(), "quarantines_total"),
@@ -36,6 +36,10 @@ const FEATURES: [(Feature, &str); 15] = [
     ),
     (|s| s.workload.goals.is_some(), "goodput_per_s"),
     (|s| s.workload.attempts.connections.is_some(), "idle_servers connections_opened_total"),
+    (
+        |s| s.has_handshakes() && s.workload.attempts.connections.is_none(),
+        "connections_opened_total",
+    ),
 ];
 
 fn all(names: &str) -> impl Iterator<Item = &'static Metric> {
@@ -56,7 +60,11 @@ pub fn of_run(scenario: &Scenario, mean: impl Fn(&Metric) -> Option<f64>) -> Vec
 pub fn of_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric> {
     let kinds: Vec<_> = (0..scenario.policies.len()).map(|p| scenario.under(p)).collect();
     let used = FEATURES.iter().filter(move |(is_used, _)| kinds.iter().any(|s| is_used(s)));
-    used.flat_map(|(_, names)| all(names))
+    let of_kind = |kind| {
+        ["success_rate", "latency_ms_p50", "latency_ms_p99"]
+            .map(|own| metric(&format!("{kind}.{own}")))
+    };
+    used.flat_map(|(_, names)| all(names)).chain(scenario.kind_names().flat_map(of_kind).flatten())
 }
 
 /// The metric that a user names.
@@ -68,7 +76,9 @@ pub fn named(name: &str, scenario: &Scenario) -> Result<&'static Metric, String>
     let names = METRICS.iter().map(|metric| metric.name.to_owned());
     let similar: Vec<String> = match name.rsplit_once('.') {
         Some((_, own)) => {
-            let names = scenario.behind.iter().map(|fleet| format!("{}.{own}", fleet.name));
+            let names =
+                scenario.behind.iter().map(|fleet| &*fleet.name).chain(scenario.kind_names());
+            let names = names.map(|whose| format!("{whose}.{own}"));
             names.filter(|name| is_known(name)).collect()
         }
         None => names.filter(|known| known.contains(name)).collect(),

@@ -7,7 +7,7 @@ const EFFECTS = {
   add: 'added', drain: 'draining', remove: 'removed', restart: 'restarting', heartbeat_loss: 'losing heartbeats',
   heartbeat_delay: 'late with heartbeats', lie: 'reporting a false load',
   inconsistent: 'reporting impossible values',
-  node_crash: 'down', node_leave: 'gone', node_join: 'new', partition: 'cut off',
+  node_crash: 'down', node_leave: 'gone', node_join: 'new', partition: 'cut off', reconnect: 'closed',
 };
 /** States of a server besides 0, serving, and 1, down. */
 const HANGING = 2, ABSENT = 3;
@@ -29,9 +29,10 @@ const hueOf = index => 'abcde'[index % 5];
 const capital = text => text[0].toUpperCase() + text.slice(1);
 const countOf = ids => total(ids.map(([first, last]) => last + 1 - first));
 /** `server 3`, `servers 3 to 5`, `servers 1, 4 and 7`, `12 servers`, `server 3 of database`. */
-function targets({ of, ids, fleet }) {
+function targets({ kind, of, ids, fleet }) {
   const noun = of === 'nodes' ? 'load balancer' : 'server', [[first, last] = []] = ids;
   const whose = fleet ? ` of ${fleet}` : '';
+  if (kind === 'reconnect') return `all connections${whose}`;
   if (countOf(ids) === 1) return `${noun} ${first}${whose}`;
   if (ids.length === 1) return `${noun}s ${first} to ${last}${whose}`;
   if (countOf(ids) > 5) return `${number(countOf(ids))} ${noun}s${whose}`;
@@ -77,7 +78,7 @@ function sentence(film, i) {
   const whose = sides.length > 1 && !film.isChain ? ' for each policy' : '';
   const rate = film.requests_per_s ? `${number(film.requests_per_s)} requests/s${whose}. ` : '';
   if (!event) return rate + slowest;
-  const whom = targets(event), are = countOf(event.ids) > 1 ? 'are' : 'is';
+  const whom = targets(event), are = countOf(event.ids) === 1 ? 'is' : 'are';
   const what = `${capital(whom)} ${are} ${isOn(event, time_s) ? effect(event) : 'back to normal'}.`;
   const there = column => total(event.ids.map(([first, last]) => total(column.subarray(first, last + 1))));
   if (event.of === 'servers') {

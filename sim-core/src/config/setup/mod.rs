@@ -1,6 +1,7 @@
 //! Everything about a run that never changes, computed once from the scenario.
 
 pub mod conduct; // how servers serve
+pub mod work; // kinds of requests, and handshakes
 pub mod zones; // zones, priority levels, shares of the traffic
 
 use std::ops::{Deref, Range};
@@ -27,6 +28,7 @@ use crate::policy::fleet::Fleet;
 use crate::policy::{Growth, Needs};
 
 use conduct::ConductSetup;
+use work::KindSetup;
 
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Clone, Debug, Resource)]
@@ -63,8 +65,11 @@ pub struct Setup {
     pub keys: Option<KeySampler>,
     /// Servers remember keys: the upper half of the demand bits of a request is its key.
     pub has_memory: bool,
-    /// Demand bits are service times [ns].
+    /// Servers get service times [ns] in place of demand bits.
     pub demand_is_service: bool,
+    /// See [`Scenario::nodes_state_work`].
+    nodes_state_work: bool,
+    pub kinds: Vec<KindSetup>,
     pub membership: Option<Rules>,
     /// Load balancers send each other messages.
     pub nodes_talk: bool,
@@ -82,7 +87,7 @@ pub struct Setup {
     /// Heartbeats that load balancers receive per request; NaN if the rate of requests is unknown.
     heartbeats_per_request: f64,
     pub needs: Needs,
-    /// Clients have sessions or connections, or servers remember what they ask for.
+    /// See `Scenario::knows_clients`.
     pub knows_clients: bool,
     /// Load balancers look at where sessions or prompts went, or answers come token by token.
     pub has_affinity: bool,
@@ -116,6 +121,7 @@ pub struct GroupSetup {
     pub service: ServiceSampler,
     /// Factor of service times.
     pub inverse_speed: f64,
+    handshake_ns: Nanos,
     /// `None`: first in, first out at one speed.
     pub conduct: Option<Box<ConductSetup>>,
 }
@@ -207,6 +213,7 @@ impl Setup {
             room: group.backlog.map_or(u32::MAX, |b| group.capacity.saturating_add(b)),
             service: group.service.sampler(),
             inverse_speed: 1.0 / group.speed,
+            handshake_ns: group.handshake_ns.unwrap_or(0),
             conduct: ConductSetup::new(group),
         });
         let groups: Vec<_> = groups.collect();
@@ -275,7 +282,9 @@ impl Setup {
             asks_for_keys: scenario.workload.asks_for_keys(),
             keys: scenario.workload.keys.as_ref().map(|keys| keys.popularity.sampler()),
             has_memory: scenario.has_memory(),
-            demand_is_service: scenario.workload.states_service(),
+            demand_is_service: scenario.workload.states_service() || scenario.nodes_state_work(),
+            nodes_state_work: scenario.nodes_state_work(),
+            kinds: work::kinds(scenario),
             membership: scenario.membership.as_ref().map(|config| Rules::new(config, &ticks)),
             nodes_talk: scenario.nodes_talk(),
             gossip: scenario.gossip.clone(),
@@ -287,9 +296,7 @@ impl Setup {
             workload: scenario.workload.clone(),
             has_active_clients: scenario.workload.has_active_clients(),
             needs: scenario.policies[policy].needs(),
-            knows_clients: scenario.workload.sessions.is_some()
-                || scenario.workload.attempts.connections.is_some()
-                || scenario.has_memory(),
+            knows_clients: scenario.knows_clients(),
             has_affinity: scenario.workload.sessions.is_some()
                 || scenario.workload.tokens.is_some()
                 || scenario.policies[policy].needs().prompts,
@@ -389,7 +396,11 @@ impl Setup {
     pub fn attempt_demand(&self, request: u64, earlier: usize) -> u64 {
         let is_fixed = || mix(!request) % 1_000_000 < u64::from(self.workload.fixed_ppm);
         // A prompt stays as long.
-        if earlier == 0 || self.demand_is_service || self.parts.counts_tokens() || is_fixed() {
+        if earlier == 0
+            || self.workload.states_service()
+            || self.parts.counts_tokens()
+            || is_fixed()
+        {
             return request;
         }
         let other = mix(request ^ earlier as u64);

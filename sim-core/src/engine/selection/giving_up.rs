@@ -31,6 +31,10 @@ impl NodeLoop<'_, dyn Policy> {
         is_blamed: bool,
     ) {
         self.rules.give_up(attempt.server, [attempt.sent_ns, at_ns], is_blamed, self.view);
+        if let Some(connections) = &mut self.rules.connections {
+            let connection = self.in_flight.attempts.history(slot).request.connection;
+            connections.give_up(connection, attempt.sent_ns);
+        }
         self.end_attempt(at_ns, slot, attempt, status);
         self.cancel(at_ns, attempt, self.setup.workload.attempts.cancel_on_timeout);
     }

@@ -235,7 +235,7 @@ impl<P: Policy + ?Sized> NodeLoop<'_, P> {
         let ClientRequest { arrived_ns, demand, key, session, .. } = *request;
         let number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.rules.connections.as_mut();
-        request.connection = connections.map_or(0, |connections| connections.draw(number));
+        request.connection = connections.map_or(0, |all| all.draw(self.setup, number, arrived_ns));
         request.demand = self.setup.demand_of(demand, key, session);
         request.key = if self.setup.hashes_sessions { session.id() } else { key };
         let connected = self.rules.connected(request.connection, arrived_ns);
@@ -273,14 +273,6 @@ impl<P: Policy + ?Sized> NodeLoop<'_, P> {
         let chosen = self.policy.choose(&candidates, &mut self.streams.policy);
         self.check_choice(&candidates, chosen);
         chosen
-    }
-
-    /// Whether a new request is one too many.
-    fn is_over_limit(&mut self) -> bool {
-        let under_way = self.in_flight.len + self.in_flight.waiting.requests.len();
-        let is_over = self.setup.health.max_requests.is_some_and(|most| under_way >= most as usize);
-        self.meters.over_limit += u64::from(is_over);
-        is_over
     }
 
     /// For a request without an eligible server: the fallback server, if the scenario has one.

@@ -16,8 +16,8 @@ use crate::base::time::Nanos;
 use crate::config::OnNoServer;
 use crate::config::setup::Setup;
 use crate::messages::Status;
-use crate::model::result::DetectionTimes;
-use crate::node::connections::Connections;
+use crate::model::result::{DetectionTimes, NodeResult};
+use crate::node::connections::{Connections, Opening};
 use crate::node::name_service;
 use crate::node::subset::{self, Subset};
 use crate::policy::view::barred::Reasons;
@@ -60,7 +60,6 @@ impl HealthRules {
         let ejections =
             health.outlier_ejection.as_ref().map(|e| Ejections::new(setup, e, stream()));
         let slow_start = health.discovery.slow_start.as_ref();
-        let connections = setup.workload.attempts.connections.as_ref();
         let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
         let judges = checks.is_some() || ejections.is_some();
         Self {
@@ -72,7 +71,7 @@ impl HealthRules {
             pacing: is_paced.then(|| Pacing::new(setup)),
             merging: health.discovery.merge_window_ns.map(Merging::new),
             subset: Subset::new(setup, node),
-            connections: connections.map(|config| Connections::new(setup, config, node)),
+            connections: Connections::new(setup, node),
             is_running: true,
             ..Self::default()
         }
@@ -268,6 +267,22 @@ impl HealthRules {
         self.connections.as_ref()?.server(connection, at_ns)
     }
 
+    /// An attempt takes a connection: a hedge has one of its own. Returns whether its server has to work for that.
+    #[inline]
+    pub fn connect(
+        &mut self,
+        setup: &Setup,
+        connection: Option<u32>,
+        server: ServerId,
+        at_ns: Nanos,
+        meters: &mut NodeResult,
+    ) -> bool {
+        let Some(connections) = &mut self.connections else { return false };
+        let opening = connections.send(setup, connection, server, at_ns);
+        meters.connections += u64::from(opening != Opening::None);
+        opening == Opening::Paid
+    }
+
     /// An attempt is sent to a server.
     #[inline]
     pub fn sent(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
@@ -374,6 +389,11 @@ impl HealthRules {
         let is_ok = status == Some(Status::Ok);
         if is_ok && let Some(inspector) = view.inspector() {
             inspector.measure(server.0, at_ns, at_ns - sent_ns);
+        }
+        if let (Some(all), Some(Status::Ok | Status::Failed | Status::Full)) =
+            (&mut self.connections, status)
+        {
+            all.answered(server);
         }
         if status == Some(Status::Full) {
             return self.abandon(server, sent_ns);

@@ -1,4 +1,5 @@
-//! Requests that wait at a load balancer until a server is eligible, first in, first out (`on_no_server.queue`).
+//! Requests that wait at a load balancer until a server is eligible, first in, first out (`on_no_server.queue`), or until a
+//! connection is free (`max_connections`).
 
 use std::collections::VecDeque;
 

@@ -164,9 +164,9 @@ columns! {
     /// Mean latency of the requests that entered in the zone where it is longest.
     zone_latency_ms_max: "ms", less =
         zones(s, r).iter().filter_map(|zone| zone.latency_ms_mean).reduce(f64::max);
-    /// Connections that clients opened in the whole run; known where `[workload.connections]` is given.
-    connections_opened_total: "connections" =
-        s.balancer(r.policy).attempts.connections.map(|_| nodes(r, |node| node.connections));
+    /// Connections that clients opened in the whole run; known where they last, or cost a `handshake`.
+    connections_opened_total: "connections" = (s.has_handshakes() || s.balancer(r.policy).attempts.connections.is_some())
+        .then(|| nodes(r, |node| node.connections));
     /// Attempts of the whole run beyond the first of their request.
     retried_total: "attempts", less = nodes(r, |node| node.retried);
     /// Retries not made in the whole run because the retry budget was spent.
@@ -294,11 +294,11 @@ columns! {
     reports_far_off_total: "reports" = nodes(r, |node| node.detection.flaws[6]);
     /// Times a node began to believe its own measurement instead of a server.
     quarantines_total: "quarantines" = nodes(r, |node| node.detection.quarantines);
-    /// Requests of the whole run that waited at a node for an eligible server.
+    /// Requests of the whole run that waited at a node for an eligible server, or for a connection.
     queued_total: "requests" = nodes(r, |node| node.detection.queued);
     /// Requests of the whole run sent to the fallback server, none being eligible.
     least_bad_total: "requests" = nodes(r, |node| node.least_bad);
-    /// Requests of the whole run that a node rejected because it had `max_requests` under way.
+    /// Requests of the whole run that a node rejected because of `max_requests` or `max_pending`.
     over_limit_total: "requests" = nodes(r, |node| node.over_limit);
     /// Time from the start until every node knew every node that was there from the start; figures
     /// of members are known where `[membership]` is given.

@@ -197,7 +197,8 @@ fn lines_are_tried_where_they_change_anything() {
     let fleet = |nodes: &str, servers: &str| {
         format!(
             "name = 'shop'\nduration = '9s'\nnodes.count = {nodes}\nworkload.arrivals.poisson.rate = '50%'\nworkload.keys.uniform.count = 9\n\
-             servers = [{{ count = {servers}, capacity = 4, service.constant.mean = '9ms', liveness.interval = '9s', autoscale = {{ target = '70%', max = 20 }} }}]\n"
+             max_connections = 50\n\
+             servers = [{{ count = {servers}, capacity = 4, service.constant.mean = '9ms', liveness.interval = '9s', autoscale = {{ target = '70%', max = 8, up.servers = 1 }} }}]\n"
         )
     };
     let [plain, zones] = [fleet("2", "6"), fleet("{ a = 1, b = 1 }", "{ a = 3, b = 3 }")];
@@ -264,6 +265,26 @@ fn finished_lines_mean_what_was_simulated() {
         wrong.extend(missing.map(|part| format!("{part}\nis not in\n{told}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn connections_have_a_line_and_an_accident_where_they_matter() {
+    let fleet = |policy: &str, more: &str| {
+        let [lines, accidents] = drilled(&format!(
+            "name = 'shop'\nduration = '9s'\npolicy = '{policy}'\nworkload.arrivals.poisson.rate = '50%'\n\
+             servers = [{{ count = 6, capacity = 4, service.constant.mean = '9ms'{more}"
+        ));
+        [lines, accidents].concat().join("\n")
+    };
+    for (policy, more, text) in [
+        ("istio", " }]\nmax_connections = 50", "maxConnections"),
+        ("kubernetes", ", handshake = '9ms' }]", "all clients connect again"),
+    ] {
+        assert!(
+            fleet(policy, more).contains(text) && !fleet(policy, " }]").contains(text),
+            "{text}"
+        );
+    }
 }
 
 /// JSON is YAML too.
