@@ -38,10 +38,49 @@ pub struct Known {
 #[derive(Default)]
 pub struct Files {
     configurations: Vec<Configuration>,
+    manifests: Manifests,
     metrics: Option<Metrics>,
     logs: Vec<Input>,
     /// Name and text of each configuration.
     pub texts: Vec<(String, String)>,
+}
+
+/// Files of Kubernetes: one object names another, wherever that is.
+#[derive(Default)]
+struct Manifests {
+    text: String,
+    /// The name of each file, and the lines before it.
+    files: Vec<(String, usize)>,
+}
+
+impl Manifests {
+    fn add(&mut self, name: String, text: &str) {
+        self.files.push((name, self.text.lines().count()));
+        self.text.extend([text.trim_start_matches('\u{feff}'), "\n---\n"]);
+    }
+
+    fn configuration(&self) -> Option<Result<Configuration, String>> {
+        let name = listed(&self.files.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>());
+        Some(match proxy::read(&self.text)? {
+            Ok(fleets) => Ok(Configuration::new(name, fleets, &self.text)),
+            Err(problem) => Err(format!("{name}: {problem}")),
+        })
+    }
+
+    /// A sentence about all files, with the name of the file before each line.
+    fn located(&self, sentence: &str) -> String {
+        let mut parts = sentence.split("line ");
+        let first = parts.next().unwrap_or_default().to_owned();
+        let located = |part: &str| {
+            let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
+            let line: usize =
+                part.strip_suffix(rest)?.parse().ok().filter(|_| self.files.len() > 1)?;
+            let (name, before) = self.files.iter().rfind(|(_, before)| *before < line)?;
+            Some(format!("{name}:{}{rest}", line - before))
+        };
+        parts
+            .fold(first, |all, part| all + &located(part).unwrap_or_else(|| format!("line {part}")))
+    }
 }
 
 /// Comments in old configurations may be Latin-1.
@@ -60,6 +99,11 @@ impl Files {
         let is_short = read.map_err(|error| wrong(&error))? as u64 <= CONFIGURATION_MAX;
         let text = if is_short { text(&start) } else { Cow::default() };
         let text = &*text;
+        if proxy::is_manifest(text) {
+            self.texts.push((name.clone(), text.to_owned()));
+            self.manifests.add(name, text);
+            return Ok(());
+        }
         if let Some(found) = proxy::read(text) {
             let found = found.map_err(|problem| wrong(&problem))?;
             self.texts.push((name.clone(), text.to_owned()));
@@ -88,7 +132,10 @@ impl Files {
         known: &Known,
         save: &mut dyn FnMut(&mut Requests) -> Result<String, String>,
     ) -> Result<Imported, String> {
-        let Self { configurations, metrics, logs, .. } = self;
+        let Self { mut configurations, manifests, metrics, logs, .. } = self;
+        configurations.extend(
+            manifests.configuration().transpose().map_err(|problem| manifests.located(&problem))?,
+        );
         let configuration = Configuration::joined(configurations)?;
         let fleets = configuration.as_ref().map_or(&[][..], |found| &found.fleets);
         if let (Some(name), Some(Configuration { name: file, fleets, .. })) =
@@ -112,9 +159,13 @@ impl Files {
                 let of_logs = logs.as_ref().map(|logs| &*logs.backend);
                 let of_metrics = metrics.as_ref().map(|metrics| &*metrics.fleet);
                 let name = known.backend.as_deref().or(of_logs).or(of_metrics);
-                let wrong = |problem| format!("{file}: {problem}");
+                let wrong = |problem: String| format!("{file}: {}", manifests.located(&problem));
                 in_front = proxy::in_front(fleets, name).map_err(wrong)?;
-                proxy::imported(fleets, name).map_err(wrong)?
+                let mut imported = proxy::imported(fleets, name).map_err(wrong)?;
+                for Imported { found, open, .. } in in_front.iter_mut().chain([&mut imported]) {
+                    found.iter_mut().chain(open).for_each(|line| *line = manifests.located(line));
+                }
+                imported
             }
             None if metrics.is_some() => proxy::guessed(),
             None => Imported::default(),

@@ -21,8 +21,8 @@ const KEEP: [(&str, &str, u64); 5] = [
     ("nginx", "keepalive_timeout", 60),
     ("aws_alb", "idle_timeout.timeout_seconds", 60),
     ("envoy", "cluster.common_http_protocol_options.idle_timeout", 3_600),
-    ("traefik", "idleConnTimeout", 90),
-    ("caddy", "keepalive", 120),
+    ("traefik", "transport.forwarding_timeouts.idle_conn_timeout", 90),
+    ("caddy", "transport keepalive", 120),
 ];
 /// And when they close those of their clients.
 const CLOSE: [(&str, &str, u64); 4] = [
@@ -32,7 +32,7 @@ const CLOSE: [(&str, &str, u64); 4] = [
     ("caddy", "idle_timeout", 300),
 ];
 /// What a group of proxies has of its configuration. What it can do and how long it takes are those of any proxy.
-const OF_PROXIES: [&str; 4] = ["name", "count", "weight", "priority"];
+const OF_PROXIES: [&str; 6] = ["name", "count", "weight", "priority", "limit", "pre_stop"];
 /// Keys that a fleet behind has from the whole file.
 const OF_FILE: [&str; 6] = ["name", "duration", "warmup", "replications", "network", "engine"];
 
@@ -141,7 +141,7 @@ impl Fleet {
     }
 
     /// The last one counts.
-    fn says(&self, directive: &str) -> Option<&str> {
+    pub(super) fn says(&self, directive: &str) -> Option<&str> {
         self.directives.iter().rev().find_map(|one| rest(&one.text, directive))
     }
 
@@ -192,7 +192,16 @@ impl Imported {
     #[must_use]
     pub fn behind(mut self, in_front: Self) -> Self {
         let Self { mut settings, mut found, mut open, mut guessed } = in_front;
-        for line in found.iter_mut().chain(&mut open).filter(|line| line.starts_with("line ")) {
+        let is_lost = |line: &mut String| {
+            ["servers.autoscale", "servers.liveness"].iter().any(|key| line.contains(key))
+        };
+        if found.extract_if(.., is_lost).count() > 0 {
+            open.push(
+                "proxies in front have neither their autoscaler nor their liveness probe here"
+                    .to_owned(),
+            );
+        }
+        for line in found.iter_mut().chain(&mut open).filter(|line| line.contains("line ")) {
             line.insert_str(0, "in front, ");
         }
         let name = self.settings["name"].as_str().unwrap_or_default().replace('.', "-");

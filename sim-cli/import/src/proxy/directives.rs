@@ -6,8 +6,8 @@ use sim_core::document::units::{format_duration, parse_duration};
 use sim_core::model::failure::FailureKind;
 use toml::Table;
 
+use super::notes::Notes;
 use super::{Directive, rest};
-use crate::Imported;
 
 const DIRECTIVES: &str = include_str!("directives.txt");
 
@@ -19,6 +19,11 @@ struct Row {
     reason: &'static str,
 }
 
+/// The effects of directives that have nothing to do with balancing.
+const IGNORED: &str = "ignored";
+/// Of those that the reader of the file has used.
+const READ: &str = "read";
+
 pub struct Directives {
     rows: Vec<Row>,
     system: &'static str,
@@ -27,11 +32,37 @@ pub struct Directives {
 }
 
 /// A key of a scenario and its value in TOML.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Effect {
     rank: Rank,
     pub key: &'static str,
     value: String,
+    /// The directive, if the value is one of the file.
+    source: Option<Directive>,
+}
+
+impl PartialEq for Effect {
+    fn eq(&self, other: &Self) -> bool {
+        (self.key, &self.value) == (other.key, &other.value)
+    }
+}
+
+impl Effect {
+    /// Tells people of it, as far as it holds. `settings`: those of the load balancer, with `servers` for each group.
+    pub fn announce(&self, settings: &[Table], notes: &mut Notes) {
+        let Self { key, value, source: Some(Directive { line, text }), .. } = self else { return };
+        let mut own = Table::new();
+        set(&mut own, key, value);
+        let mut values = settings.iter().filter_map(|settings| at(settings, key)).peekable();
+        if values.peek().is_none() && self.rank == Rank::Said {
+            notes.idle.add(*line, text.clone());
+        } else if values.any(|value| Some(value) == at(&own, key)) {
+            let is_long = value.starts_with(['[', '{']);
+            let said = if is_long { format!("see {key}") } else { format!("{key} = {value}") };
+            let text = text.strip_suffix(&**value).filter(|_| is_long).unwrap_or(text);
+            notes.found.add(*line, format!("`{}`: {said}", text.trim()));
+        }
+    }
 }
 
 /// Higher ones win.
@@ -44,11 +75,36 @@ enum Rank {
 
 fn rows(section: &str) -> impl Iterator<Item = Row> {
     let (_, rows) = DIRECTIVES.split_once(&format!("\n[{section}]\n")).expect("a section");
-    rows.lines().take_while(|line| !line.is_empty()).map(|line| {
-        let (directive, meaning) = line.split_once(" ->").expect("a row is `directive -> meaning`");
+    rows.lines().take_while(|line| !line.is_empty()).flat_map(|line| {
+        let (all, meaning) = line.split_once(" ->").expect("a row is `directive -> meaning`");
         let (effects, reason) = meaning.split_once(" # ").unwrap_or((meaning, ""));
-        Row { directive, effects: effects.trim(), reason }
+        all.split(" | ").map(move |directive| Row { directive, effects: effects.trim(), reason })
     })
+}
+
+impl Row {
+    fn has_keys(&self) -> bool {
+        self.effects.contains(" = ")
+    }
+
+    /// Tells people what the table says of a directive, which it calls as they do.
+    fn remark(&self, line: usize, text: &str, notes: &mut Notes) {
+        let words = text.split_inclusive([' ', '.']).take(self.directive.split([' ', '.']).count());
+        let words: String = words.collect();
+        let (name, reason) = (words.trim_end_matches([' ', '.']), self.reason);
+        match self.effects {
+            _ if reason.is_empty() => {}
+            READ => notes.found.add(line, format!("`{:.120}`: {reason}", text.trim())),
+            "" => notes.open.add(line, format!("`{name:.120}` is not modelled: {reason}")),
+            _ => notes.open.add(line, format!("`{name:.120}`: {reason}")),
+        }
+    }
+
+    /// Whether it says all about a directive that it fits: a table with effects may hold keys that have others.
+    fn covers(&self, text: &str) -> bool {
+        let depth = |text: &str| text.split(' ').next().unwrap_or_default().split('.').count();
+        !self.has_keys() || depth(text) <= depth(self.directive)
+    }
 }
 
 impl Directives {
@@ -65,20 +121,56 @@ impl Directives {
         self.usual = other.usual;
     }
 
-    /// `notes` get what is read, and what lbsim has no place for.
-    pub fn effects(&self, directives: &[Directive], notes: &mut Imported) -> Vec<Effect> {
-        let mut effects = Vec::new();
-        for Directive { line, text } in directives {
-            let fitting =
-                self.rows.iter().filter_map(|row| Some((row, rest(text, row.directive)?)));
-            let longest = fitting.max_by_key(|(row, _)| row.directive.len());
-            let Some((row, given)) = longest else { continue };
-            let Imported { found, open, .. } = notes;
-            if !row.reason.is_empty() {
-                let is = if row.effects.is_empty() { " is not modelled" } else { "" };
-                note(open, *line, format!("`{}`{is}: {}", row.directive, row.reason));
+    /// The longest one that fits, and what the directive says behind it.
+    fn row<'t>(&self, text: &'t str) -> Option<(&Row, &'t str)> {
+        let fitting = self.rows.iter().filter_map(|row| Some((row, rest(text, row.directive)?)));
+        fitting.max_by_key(|(row, _)| row.directive.len())
+    }
+
+    /// Tells people what has no effect: directives without a row, or all that matter if they do not count in their place.
+    pub fn explain(&self, directives: &[Directive], do_count: bool, notes: &mut Notes) {
+        // What is within a table that is named needs no name.
+        let mut named = "";
+        for (number, Directive { line, text }) in directives.iter().enumerate() {
+            let (key, value) = text.split_once(' ').unwrap_or((text, ""));
+            let is_within = |outer: &str, text: &str| {
+                text.strip_prefix(outer).is_some_and(|inner| inner.starts_with('.'))
+            };
+            let is_table =
+                directives.get(number + 1).is_some_and(|next| is_within(key, &next.text));
+            let is_known = || self.rows.iter().any(|row| rest(row.directive, key).is_some());
+            let name = |words: usize| text.split(' ').take(words).collect::<Vec<_>>().join(" ");
+            match self.row(text).map(|(row, _)| row) {
+                Some(row) if row.effects == IGNORED => {
+                    let length = row.directive.split(' ').count();
+                    if !is_within(named, text) {
+                        named = key;
+                        notes.ignored.add(*line, format!("{:.80}", name(length).trim()));
+                    }
+                }
+                Some(row) if !row.has_keys() || do_count && row.covers(text) => {
+                    row.remark(*line, text, notes);
+                }
+                _ if is_within(named, text) => {}
+                _ if value.is_empty() && (is_table || do_count) && is_known() => {}
+                _ => {
+                    named = key;
+                    let words = if is_known() { 2 } else { 1 };
+                    notes.unread.add(*line, format!("{:.120}", name(words).trim()));
+                }
             }
-            for effect in row.effects.split("; ").filter(|effect| !effect.is_empty()) {
+        }
+    }
+
+    /// `notes` get what lbsim has no place for.
+    pub fn effects(&self, directives: &[Directive], notes: &mut Notes) -> Vec<Effect> {
+        self.explain(directives, true, notes);
+        let mut effects = Vec::new();
+        for directive in directives {
+            let Directive { line, text } = directive;
+            let Some((row, given)) = self.row(text) else { continue };
+            let open = &mut notes.open;
+            for effect in row.effects.split("; ").filter(|_| row.has_keys()) {
                 let (key, form) = effect.split_once(" = ").expect("an effect is `key = VALUE`");
                 let is_given = form.chars().all(|c| c.is_ascii_uppercase()) && form != "USUAL";
                 if given.is_empty() && is_given {
@@ -86,19 +178,15 @@ impl Directives {
                 }
                 if form == "FAILURES" {
                     for reason in kinds(given).map(|row| row.reason).filter(|it| !it.is_empty()) {
-                        note(open, *line, format!("`{}` {reason}", row.directive));
+                        open.add(*line, format!("`{}` {reason}", row.directive));
                     }
                 }
                 let Some(effect) = self.effect(key, form, given) else {
-                    note(open, *line, format!("`{text:.80}` has no value for {key}: set it"));
+                    open.add(*line, format!("`{text:.80}` has no value for {key}: set it"));
                     continue;
                 };
-                if is_given && effect.rank == Rank::Said {
-                    let said = format!("`{text}`: {key} = {}", effect.value);
-                    let short = format!("`{}`: see {key}", row.directive);
-                    note(found, *line, if form == "ITSELF" { short } else { said });
-                }
-                effects.push(effect);
+                let source = is_given.then(|| directive.clone());
+                effects.push(Effect { source, ..effect });
             }
         }
         effects
@@ -125,6 +213,7 @@ impl Directives {
             "TENFOLD" => time(10)?,
             "COUNT" => count()?.to_string(),
             "SLOTS" => count()?.min(u16::MAX.into()).to_string(),
+            "HALF" => (count()? / 2).to_string(),
             "TRIES" => count()?.saturating_sub(1).to_string(),
             "NUMBER" => part(1.0)?,
             "PERCENT" => part(100.0)?,
@@ -135,7 +224,7 @@ impl Directives {
             "USUAL" => at(&self.usual, key)?.to_string(),
             value => value.to_owned(),
         };
-        Some(Effect { rank, key, value })
+        Some(Effect { rank, key, value, source: None })
     }
 }
 
@@ -144,14 +233,6 @@ pub fn time_ns(text: &str, system: &str) -> Option<Nanos> {
     let usual = if system == "haproxy" { "ms" } else { "s" };
     let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { usual } else { "" };
     parse_duration(&format!("{text}{unit}")).ok()
-}
-
-/// Once for each text, with its first line.
-fn note(open: &mut Vec<String>, line: usize, text: String) {
-    let is_known = open.iter().any(|known| known.ends_with(&text));
-    if !is_known {
-        open.push(format!("line {line}: {text}"));
-    }
 }
 
 /// What is retried, by the rows of the words in `given`.
@@ -168,7 +249,7 @@ fn failures(given: &str) -> String {
 /// Lays effects over settings.
 pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
     effects.sort_by_key(|effect| effect.rank);
-    for Effect { rank, key, value } in effects {
+    for Effect { rank, key, value, .. } in effects {
         if rank == Rank::Usual {
             take(settings, key);
         }
@@ -192,6 +273,7 @@ mod tests {
             "istio",
             &[
                 "pod.containers.readiness_probe",
+                "pod.containers.liveness_probe",
                 "HorizontalPodAutoscaler.spec.max_replicas 5000",
                 "DestinationRule.spec.traffic_policy.outlier_detection",
             ],
@@ -215,7 +297,8 @@ mod tests {
     #[test]
     fn every_row_gives_a_possible_scenario() {
         for (system, context) in CONTEXTS {
-            for Row { directive, effects, .. } in Directives::of(system, Table::new()).rows {
+            let rows = Directives::of(system, Table::new()).rows.into_iter();
+            for Row { directive, effects, .. } in rows.filter(Row::has_keys) {
                 let errors = |policy: &str, value: &str| {
                     let text = format!("{directive} {value}");
                     let texts = context.iter().copied().chain([policy, text.as_str()]);

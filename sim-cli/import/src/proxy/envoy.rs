@@ -1,7 +1,9 @@
 //! Envoy: clusters, wherever they are in a bootstrap file, a response of its control plane or a dump.
 
 use super::yaml::{self, Node};
-use super::{Directive, Fleet, Server};
+use super::{Directive, Fleet, Server, rest};
+
+const THRESHOLDS: &str = "cluster.circuit_breakers.thresholds";
 
 /// Keys that make a table a cluster. Only such files have them; they may be written as in `lbPolicy`.
 const OF_CLUSTERS: [&str; 4] =
@@ -18,23 +20,72 @@ fn of_clusters(documents: &[Node<'_>]) -> Vec<Fleet> {
     let with = |keys: &[&str]| -> Vec<Node<'_>> {
         documents.iter().flat_map(|document| document.with(keys)).collect()
     };
-    let (routes, assignments) = (with(&["route.cluster"]), with(&["cluster_name"]));
+    let (mut routes, assignments) = (Vec::new(), with(&["cluster_name"]));
+    for host in with(&["routes", "route"]) {
+        let own = host.with(&["route.cluster", "route.weighted_clusters"]);
+        routes.extend(own.into_iter().map(|route| (route, host)));
+    }
+    // That for all other paths gets most requests, and comes first.
+    routes.sort_by_key(|(route, _)| route.text_of("match.prefix") != "/");
     let mut clusters = with(&OF_CLUSTERS);
-    // The one that gets most requests comes first.
-    let of_all = routes.iter().filter(|route| route.text_of("match.prefix") == "/");
-    let of_all: Vec<&str> = of_all.map(|route| route.text_of("route.cluster")).collect();
-    clusters.sort_by_key(|cluster| !of_all.contains(&cluster.text_of("name")));
-    clusters.into_iter().map(|cluster| fleet(cluster, &routes, &assignments)).collect()
+    clusters.sort_by_cached_key(|cluster| {
+        let mut routes = routes.iter().filter(|(route, _)| route.text_of("match.prefix") == "/");
+        !routes.any(|(route, _)| leads_to(*route, cluster.text_of("name")))
+    });
+    let listeners = with(&["http_filters"]);
+    let of_listeners =
+        listeners.iter().flat_map(|listener| listener.entries("")).flat_map(|(key, node)| {
+            let filter = |one: Node<'_>| Directive {
+                line: one.line(),
+                text: one.text_of("name").to_owned(),
+            };
+            match key {
+                _ if rest(key, "http_filters").is_some() => node.items("").map(filter).collect(),
+                _ if rest(key, "route_config").is_some() => Vec::new(),
+                _ => node.told(&format!("listener.{key:.100}")),
+            }
+        });
+    let of_listeners: Vec<Directive> = of_listeners.collect();
+    let fleet = |cluster| fleet(cluster, &routes, &assignments, of_listeners.clone());
+    clusters.into_iter().map(fleet).collect()
 }
 
-/// `assignments`: the endpoints that Envoy was told by its control plane (EDS).
-fn fleet(cluster: Node<'_>, routes: &[Node<'_>], assignments: &[Node<'_>]) -> Fleet {
+fn leads_to(route: Node<'_>, cluster: &str) -> bool {
+    let mut weighted = route.items("route.weighted_clusters.clusters");
+    route.text_of("route.cluster") == cluster || weighted.any(|one| one.text_of("name") == cluster)
+}
+
+/// `routes`: each with its virtual host. `assignments`: the endpoints that Envoy was told by its control plane (EDS).
+fn fleet(
+    cluster: Node<'_>,
+    routes: &[(Node<'_>, Node<'_>)],
+    assignments: &[Node<'_>],
+    mut beside: Vec<Directive>,
+) -> Fleet {
     let name = cluster.text_of("name").to_owned();
     let mut directives = cluster.told("cluster");
     directives.extend(extension(cluster));
-    let mut routes = routes.iter().filter_map(|route| route.get("route"));
-    let route = routes.find(|route| route.text_of("cluster") == name);
-    directives.extend(route.into_iter().flat_map(|route| route.told("route")));
+    // Routes have the default priority, and with HTTP/2 a connection carries any number of requests.
+    let high = cluster
+        .items("circuit_breakers.thresholds")
+        .filter(|one| one.text_of("priority") == "HIGH");
+    let high: Vec<Directive> = high.flat_map(|one| one.told(THRESHOLDS)).collect();
+    let is_http_2 = !cluster.with(&["http2_protocol_options"]).is_empty();
+    beside.extend(directives.extract_if(.., |one| {
+        let is_limit = |key| rest(&one.text, &format!("{THRESHOLDS}.{key}")).is_some();
+        high.contains(one)
+            || is_http_2 && ["max_connections", "max_pending_requests"].into_iter().any(is_limit)
+    }));
+    let routes = routes.iter().filter(|(route, _)| leads_to(*route, &name)).map(|(route, host)| {
+        let of_host =
+            host.get("retry_policy").filter(|_| route.get("route.retry_policy").is_none());
+        let of_host = of_host.into_iter().flat_map(|policy| policy.told("route.retry_policy"));
+        of_host.chain(route.get("route").into_iter().flat_map(|own| own.told("route")))
+    });
+    for (number, route) in routes.enumerate() {
+        let is_other = |other: &Directive| directives.iter().all(|own| own.text != other.text);
+        if number == 0 { directives.extend(route) } else { beside.extend(route.filter(is_other)) }
+    }
     let service = cluster.get("eds_cluster_config.service_name").map_or(&*name, Node::text);
     let told = || assignments.iter().copied().find(|told| told.text_of("cluster_name") == service);
     let assignment = cluster.get("load_assignment").or_else(told);
@@ -54,7 +105,16 @@ fn fleet(cluster: Node<'_>, routes: &[Node<'_>], assignments: &[Node<'_>]) -> Fl
         locality.items("lb_endpoints").map(server)
     });
     let (kind, line) = ("cluster".to_owned(), cluster.line());
-    Fleet { system: "envoy", kind, line, name, directives, servers: servers.collect(), front: None }
+    Fleet {
+        system: "envoy",
+        kind,
+        line,
+        name,
+        directives,
+        beside,
+        servers: servers.collect(),
+        front: None,
+    }
 }
 
 /// The first extension for load balancing counts. Its parameters are those of the older keys.

@@ -8,13 +8,15 @@ use sim_core::document::tables::{at, lay, set, take};
 use toml::{Table, Value};
 
 use super::directives::{Directives, Effect, apply};
+use super::notes::Notes;
 use super::{Fleet, Server};
 use crate::{CAPACITY, COUNT, HOW_BUSY, HOW_SELECTED, Imported, NODES, is_of_name, usable_name};
 
 /// Keys that each server has for itself, or that follow from those.
 const OF_SERVERS: [&str; 4] = ["servers", "priorities", "capacity_gate", "on_no_server"];
 /// Values for what is off have no effect: without the second key, or if that is false, the first one goes.
-const NEEDS: [(&str, &str); 5] = [
+const NEEDS: [(&str, &str); 6] = [
+    ("max_pending", "max_connections"),
     ("sticky", "sticky.by"),
     ("health_checks", "health_checks.new_servers"),
     ("outlier_ejection", "outlier_ejection.max_ejected"),
@@ -103,15 +105,16 @@ impl Fleet {
     }
 
     pub(super) fn imported(&self) -> Result<Imported, String> {
-        let Self { system, kind, name, line, directives, servers, .. } = self;
+        let Self { system, kind, name, line, directives, beside, servers, .. } = self;
         let system = System::of(system).expect("a system");
-        let mut notes = Imported { guessed: asked(&GUESSES), ..Imported::default() };
+        let (mut notes, mut open, mut guessed) = (Notes::default(), Vec::new(), asked(&GUESSES));
         let mut meanings = Directives::of(system.name, defaults(system, false, None));
         if self.is_behind_ingress() {
             let pods = System::of("kubernetes").expect("a system");
             meanings.add(Directives::of(pods.name, defaults(pods, false, None)));
         }
         let of_fleet = meanings.effects(directives, &mut notes);
+        meanings.explain(beside, false, &mut notes);
         let mut servers: Vec<(&Server, Vec<Effect>)> = servers
             .iter()
             .map(|server| (server, meanings.effects(&server.directives, &mut notes)))
@@ -125,37 +128,42 @@ impl Fleet {
             };
             return Err(format!("line {line}: {kind} {name} has no servers: {help}"));
         }
-        notes.open.extend(differences(&servers));
+        open.extend(differences(&servers));
         // HAProxy takes the first address of a name, others take all.
         if let [(server, _)] = &servers[..]
             && server.is_name()
             && system.name != "haproxy"
         {
-            notes
-                .guessed
-                .push((COUNT, format!("How many servers does `{}` stand for?", server.name)));
+            guessed.push((COUNT, format!("How many servers does `{}` stand for?", server.name)));
         }
 
         let mut settings: Table = GUESSED.parse().expect("TOML");
         settings.insert("name".to_owned(), usable_name(name).into());
-        settings.insert("servers".to_owned(), groups(&servers, &of_fleet).into());
+        let mut holding = of_servers(&servers, &of_fleet);
+        settings.insert("servers".to_owned(), groups(&servers, &holding).into());
+        // An autoscaler adds servers before they are busier than that.
+        if let Some(target) = at(&settings, "servers.0.autoscale.target").map(Value::to_string)
+            && target.trim_matches(['"', '%']).parse().is_ok_and(|percent: u32| percent < 60)
+        {
+            set(&mut settings, "workload.arrivals.poisson.rate", &target);
+        }
         // What the first server says wins.
-        let of_servers = servers.iter().rev().flat_map(|(_, said)| said.iter().cloned());
-        let mut all: Vec<Effect> = of_servers.chain(of_fleet).collect();
+        let said = servers.iter().rev().flat_map(|(_, said)| said.iter().cloned());
+        let mut all: Vec<Effect> = said.chain(of_fleet).collect();
         let zones: BTreeMap<&str, u32> = servers.iter().map(|(one, _)| (&*one.zone, 1)).collect();
         let is_of_zones = |effect: &Effect| effect.key.starts_with("zones");
         if !zones.contains_key("") {
             settings.insert("nodes".to_owned(), Table::from_iter([count(&zones)]).into());
         } else if all.iter().any(is_of_zones) {
             all.retain(|effect| !is_of_zones(effect));
-            notes.open.push(
+            open.push(
                 "zones: the file does not say which server is in which zone; write servers.N.count and nodes.count by zone, \
                  as in { a = 4, b = 4 }"
                     .to_owned(),
             );
         }
         let mut own = defaults(system, true, None);
-        apply(&mut own, all);
+        apply(&mut own, all.clone());
         own.remove("servers");
         for (table, key) in NEEDS {
             if matches!(at(&own, key), None | Some(Value::Boolean(false))) {
@@ -167,11 +175,17 @@ impl Fleet {
                 set(&mut settings, key, &value.to_string());
             }
         }
-        let policy = add_policy(system, own, &mut settings);
+        let policy = add_policy(system, &mut own, &mut settings);
+        holding.dedup();
+        holding.extend([own, settings.clone()]);
+        // The first of equal directives is named.
+        all.iter().rev().for_each(|effect| effect.announce(&holding, &mut notes));
         let servers = counted(crate::servers(&settings) as u64, "server");
         let found = format!("{}: {kind} {name} has {servers} under {policy}", system.title);
+        let mut notes = Imported::from(notes);
         notes.found.insert(0, found);
-        Ok(Imported { settings, ..notes })
+        notes.open.append(&mut open);
+        Ok(Imported { settings, guessed, ..notes })
     }
 }
 
@@ -187,8 +201,9 @@ fn defaults(system: &System, is_plain: bool, policy: Option<&str>) -> Table {
     lines.collect::<String>().parse().expect("defaults are TOML")
 }
 
-/// Adds the policy that stands for all that a load balancer does, and returns its name.
-fn add_policy(system: &System, mut own: Table, settings: &mut Table) -> String {
+/// Adds the policy that stands for all that a load balancer does, and returns its name. What it has no use for is taken out
+/// of `own`.
+fn add_policy(system: &System, own: &mut Table, settings: &mut Table) -> String {
     let named = own.remove("policy").and_then(|name| name.as_str().map(str::to_owned));
     let usual = defaults(system, false, None);
     let lacks = |table: &&str| usual.contains_key(*table) && !own.contains_key(*table);
@@ -196,6 +211,7 @@ fn add_policy(system: &System, mut own: Table, settings: &mut Table) -> String {
     let parameters = named.as_deref().unwrap_or(system.settings(&system.variant()).0);
     let defaults = defaults(system, is_plain, Some(parameters));
     own.retain(|key, _| OF_BALANCERS.contains(&key) || defaults.contains_key(key));
+    let mut own = own.clone();
     undo_retries(&mut own, &defaults);
     leave_out(&defaults, &mut own);
     if is_plain {
@@ -241,14 +257,22 @@ fn leave_out(defaults: &Table, own: &mut Table) {
     });
 }
 
-/// Servers that are alike are a group. `of_all`: what is said of all servers.
-fn groups(servers: &[(&Server, Vec<Effect>)], of_all: &[Effect]) -> Vec<Table> {
-    let mut groups: Vec<(Table, BTreeMap<&str, u32>, &str)> = Vec::new();
-    let usual: Table = "servers = { priority = 0, weight = 1 }".parse().expect("TOML");
-    for (server, said) in servers {
+/// The table `servers` of each server. `of_all`: what is said of all servers.
+fn of_servers(servers: &[(&Server, Vec<Effect>)], of_all: &[Effect]) -> Vec<Table> {
+    let own = |(_, said): &(_, Vec<Effect>)| {
         let mut settings = Table::new();
         let said = of_all.iter().chain(said).filter(|effect| effect.key.starts_with("servers."));
         apply(&mut settings, said.cloned().collect());
+        settings
+    };
+    servers.iter().map(own).collect()
+}
+
+/// Servers that are alike are a group.
+fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> {
+    let mut groups: Vec<(Table, BTreeMap<&str, u32>, &str)> = Vec::new();
+    let usual: Table = "servers = { priority = 0, weight = 1 }".parse().expect("TOML");
+    for ((server, _), mut settings) in servers.iter().zip(settings.iter().cloned()) {
         leave_out(&usual, &mut settings);
         let group = settings.remove("servers").and_then(|group| group.as_table().cloned());
         let group = group.unwrap_or_default();

@@ -8,6 +8,10 @@ const SECTIONS: &str = "global defaults frontend backend listen userlist peers r
                         mailers program ring http-errors fcgi-app log-forward crt-store traces";
 /// Algorithms that hash something of the request. haproxy configuration.txt: balance
 const HASHES: [&str; 6] = ["source", "uri", "url_param", "hdr", "rdp-cookie", "hash"];
+/// Options of servers that have no value. haproxy configuration.txt, 5.2
+const FLAGS: &str = "agent-check allow-0rtt backup check check-reuse-pool check-send-proxy check-sni-auto check-ssl \
+                     check-via-socks4 disabled enabled force-* no-* non-stick renegotiate send-proxy* sni-auto ssl ssl-reuse \
+                     stick strict-maxconn tfo tls-tickets";
 /// Of servers in a scenario.
 const PRIORITY_MAX: usize = 127;
 
@@ -31,8 +35,34 @@ fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
             read(section, line, &words);
         }
     }
-    let fleets = sections.into_iter().map(on_ring);
-    fleets.filter(|fleet| matches!(&*fleet.kind, "backend" | "listen")).collect()
+    let fleets = sections.iter().filter(|fleet| matches!(&*fleet.kind, "backend" | "listen"));
+    fleets.map(|fleet| on_ring(with_frontends(fleet.clone(), &sections))).collect()
+}
+
+/// Of the sections that send requests to a backend only `maxconn` counts, and only if the process may have more.
+fn with_frontends(mut fleet: Fleet, sections: &[Fleet]) -> Fleet {
+    let is_limit = |one: &Directive| one.text.starts_with("maxconn ");
+    if fleet.kind == "backend" {
+        fleet
+            .beside
+            .extend(fleet.directives.extract_if(.., |one| is_limit(one) && one.line > fleet.line));
+    }
+    let sends = |one: &Directive| {
+        let named = rest(&one.text, "default_backend").or(rest(&one.text, "use_backend"));
+        named.and_then(|named| named.split(' ').next()) == Some(&fleet.name)
+    };
+    for frontend in
+        sections.iter().filter(|own| own.kind != "defaults" && own.directives.iter().any(sends))
+    {
+        for own in frontend.directives.iter().filter(|own| own.line > frontend.line) {
+            if is_limit(own) { &mut fleet.directives } else { &mut fleet.beside }.push(own.clone());
+        }
+    }
+    let most = |words| fleet.says(words)?.parse::<u32>().ok();
+    if most("global maxconn").is_some_and(|of_process| Some(of_process) < most("maxconn")) {
+        fleet.directives.retain(|one| !is_limit(one));
+    }
+    fleet
 }
 
 /// Hashes lead to a ring if another line says so. It then stands before the directives about it.
@@ -106,11 +136,15 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
     }
 }
 
-/// Each word with the next one: some options have a value.
+/// Each word with the next one, which may be its value. Values of servers are marked as such: they could be any word.
 fn options(line: usize, keyword: &str, words: &[String]) -> impl Iterator<Item = Directive> {
+    let mut is_next_value = false;
     words.iter().enumerate().map(move |(number, word)| {
-        let value = words.get(number + 1).map_or("", String::as_str);
-        Directive { line, text: format!("{keyword} {word} {value}") }
+        let is_value = is_next_value && keyword.ends_with("server");
+        is_next_value = !is_value && FLAGS.split(' ').all(|flag| rest(word, flag).is_none());
+        let mark = if is_value { ".value" } else { "" };
+        let next = words.get(number + 1).filter(|_| is_next_value).map_or("", String::as_str);
+        Directive { line, text: format!("{keyword}{mark} {word} {next}") }
     })
 }
 

@@ -11,8 +11,13 @@ const MESHES: [(&str, &str); 3] =
     [("istio.io/", "istio"), ("istio-injection", "istio"), ("linkerd.io/inject", "linkerd")];
 /// How long a new pod takes until its first probe [s]. No file says it.
 const START_S: u32 = 10;
+/// The same from the decision of an autoscaler on, as `servers.N.autoscale.start` has it [s].
+const SCALE_S: u32 = 30;
 /// How long a pod has to stop, if it does not say it [s].
 const GRACE_S: u32 = 30;
+/// Longest wait for a first probe that is believed [s].
+const DELAY_S_MAX: u32 = 3_600;
+const LIVENESS: &str = "pod.containers.liveness_probe";
 /// Longest rollout that is simulated [s].
 const ROLLOUT_S_MAX: u32 = 120;
 
@@ -32,11 +37,11 @@ pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
 
 fn of_manifests(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     // `kubectl get` puts all objects into a List.
-    let objects = documents.iter().flat_map(|document| document.with(&["spec", "endpoints"]));
+    let objects =
+        documents.iter().flat_map(|document| document.with(&["spec", "endpoints", "data"]));
     let (workloads, others): (Vec<Node<'_>>, Vec<Node<'_>>) =
         objects.partition(|node| node.get("spec.template").is_some());
-    let told = |node: &Node<'_>| node.told(node.text_of("kind"));
-    let objects: Vec<Object<'_>> = others.iter().map(|node| (*node, told(node))).collect();
+    let objects: Vec<Object<'_>> = others.iter().map(|node| (*node, told(*node))).collect();
     // Those with an owner are parts of another one.
     let is_whole = |node: &&Node<'_>| {
         node.get("spec.template.spec.containers").is_some()
@@ -45,11 +50,46 @@ fn of_manifests(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     };
     let whole = workloads.iter().filter(is_whole);
     let mut fleets: Vec<Fleet> = whole.map(|node| fleet(*node, &objects, system)).collect();
+    // A wrong name, or a file that is missing.
+    let lost = objects.iter().filter(|object| {
+        let is_meant = object.0.get("spec.scale_target_ref").is_some()
+            || object.0.text_of("kind") == "Ingress";
+        is_meant
+            && !workloads
+                .iter()
+                .any(|workload| concerns(object, *workload, &names(*workload, &objects)))
+    });
+    for (node, _) in lost {
+        let text = format!("{}:{}", node.text_of("kind"), node.text_of("metadata.name"));
+        for fleet in &mut fleets {
+            fleet.beside.push(Directive { line: node.line(), text: text.clone() });
+        }
+    }
     ingress::put_controller_in_front(&mut fleets);
     for route in others.iter().flat_map(|node| node.with(&["route", "backend_refs"])) {
         divide(route, &mut fleets, &workloads, &objects);
     }
     fleets
+}
+
+/// What people have written of an object, but for the pods in it.
+pub(super) fn told(object: Node<'_>) -> Vec<Directive> {
+    let notes = object
+        .entries("metadata.annotations")
+        .chain(object.entries("spec.template.metadata.annotations"));
+    let notes = notes.flat_map(|(key, value)| value.told(&format!("{key:.100}")));
+    let kind =
+        if object.get("spec.template").is_some() { "workload" } else { object.text_of("kind") };
+    // So an object that lbsim does not know is named once.
+    let tables = object.get("spec").into_iter().flat_map(|spec| {
+        [(object, ""), (spec, ".spec")]
+            .map(|(node, key)| Directive { line: node.line(), text: format!("{kind:.100}{key} ") })
+    });
+    let notes = notes.chain(tables);
+    let spec = object.entries("spec").filter(|(key, _)| *key != "template");
+    notes
+        .chain(spec.flat_map(|(key, value)| value.told(&format!("{kind:.100}.spec.{key:.100}"))))
+        .collect()
 }
 
 /// The numbers that some directives say.
@@ -109,22 +149,51 @@ fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], othe
     fleets.insert(0, fleet);
 }
 
-fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fleet {
-    let [name, space] = ["metadata.name", "metadata.namespace"].map(|key| workload.text_of(key));
-    let names = names(workload, others);
+/// Whether an object is about a workload with these names. Without a namespace it is in any.
+fn concerns((object, told): &Object<'_>, workload: Node<'_>, names: &[&str]) -> bool {
+    let [own, other] = [*object, workload].map(|node| node.text_of("metadata.namespace"));
+    let labels = object.entries("metadata.labels");
+    let service =
+        labels.filter(|(key, _)| key.ends_with("/service-name")).map(|(_, name)| name.text());
+    let spec = told.iter().filter(|one| one.text.contains(".spec."));
     // `web.shop.svc.cluster.local`
-    let is_named = |one: &Directive| {
-        let host = one.text.rsplit(' ').next().and_then(|value| value.split('.').next());
-        host.is_some_and(|host| names.contains(&host))
+    let mut hosts =
+        spec.filter_map(|one| one.text.rsplit(' ').next()?.split('.').next()).chain(service);
+    let is_meant = match object.get("spec.scale_target_ref.name") {
+        Some(target) => target.text() == workload.text_of("metadata.name"),
+        None if object.get("spec.selector").is_some() => selects(*object, workload),
+        None => hosts.any(|host| !host.is_empty() && names.contains(&host)),
     };
-    let concerns = |(node, told): &&Object<'_>| {
-        node.text_of("metadata.namespace") == space
-            && (selects(*node, workload) || told.iter().any(is_named))
-    };
-    let objects = || others.iter().filter(concerns);
-    let pod = workload.get("spec.template.spec").into_iter().flat_map(|pod| pod.told("pod"));
-    let told = objects().flat_map(|(_, told)| told.clone());
-    let mut directives: Vec<Directive> = told.chain(pod).collect();
+    is_meant && (own == other || own.is_empty() || other.is_empty())
+}
+
+/// What holds for a pod, and for the container that gets the requests: the first one that says when it is ready, or has a port. And
+/// what the others say.
+fn of_pod(workload: Node<'_>) -> (Option<Node<'_>>, [Vec<Directive>; 2]) {
+    let containers = || workload.items("spec.template.spec.containers");
+    let with = |key| containers().find(|one| one.get(key).is_some());
+    let main =
+        with("readiness_probe.http_get").or_else(|| with("ports")).or_else(|| containers().next());
+    let pod = workload.entries("spec.template.spec").filter(|(key, _)| *key != "containers");
+    let pod = pod.flat_map(|(key, value)| value.told(&format!("pod.{key:.100}")));
+    let own = pod.chain(main.into_iter().flat_map(|main| main.told("pod.containers")));
+    let others = containers().filter(|one| main.is_some_and(|main| !main.is(*one)));
+    let text = |one: Node<'_>| format!("container:{}", one.text_of("name"));
+    (
+        main,
+        [
+            own.collect(),
+            others.map(|one| Directive { line: one.line(), text: text(one) }).collect(),
+        ],
+    )
+}
+
+fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fleet {
+    let names = names(workload, others);
+    let objects = || others.iter().filter(|object| concerns(object, workload, &names));
+    let (main, [pod, beside]) = of_pod(workload);
+    let of_objects = objects().flat_map(|(_, told)| told.clone());
+    let mut directives: Vec<Directive> = of_objects.chain(told(workload)).chain(pod).collect();
     // An autoscaler corrects what the file says.
     let limit =
         |key: &str| numbers(&directives, &format!("HorizontalPodAutoscaler.spec.{key}")).next();
@@ -144,22 +213,36 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
     } else {
         directives.retain(|one| !one.text.starts_with("pod.topology"));
     }
-    read_hooks(&mut directives, workload.line());
+    let delays = ["readiness", "startup"]
+        .map(|probe| format!("pod.containers.{probe}_probe.initial_delay_seconds"));
+    let delay_s = delays
+        .iter()
+        .flat_map(|delay| numbers(&directives, delay))
+        .max()
+        .unwrap_or(0)
+        .min(DELAY_S_MAX);
     machines.remove("");
     let on_node = machines.into_values().max();
-    directives.extend(rollout(workload, zones.values().sum(), on_node, &directives));
-    let growth = objects().flat_map(|(node, _)| node.items("spec.behavior.scale_up.policies"));
-    directives.extend(growth.flat_map(scale_up));
+    directives.extend(rollout(workload, [zones.values().sum(), delay_s], on_node, &directives));
+    read_hooks(&mut directives, workload.line());
+    for (node, _) in objects().filter(|(node, _)| node.text_of("kind") == "HorizontalPodAutoscaler")
+    {
+        read_autoscaler(*node, main, delay_s, &mut directives);
+    }
+    let probe = directives.iter().find(|one| rest(&one.text, LIVENESS).is_some());
+    if let Some(line) = probe.filter(|_| delay_s > 0).map(|probe| probe.line) {
+        directives
+            .push(Directive { line, text: format!("a restart takes {}s", START_S + delay_s) });
+    }
     let server =
         |(zone, count): (&str, u32)| Server { zone: zone.to_owned(), count, ..Server::default() };
     let servers = zones.into_iter().map(server).collect();
-    let (kind, name) = (workload.text_of("kind").to_owned(), name.to_owned());
+    let [kind, name] = ["kind", "metadata.name"].map(|key| workload.text_of(key).to_owned());
     let line = workload.line();
-    let mut fleet = Fleet { system, kind, name, line, directives, servers, front: None };
-    if let ("kubernetes", Some((system, rules))) =
-        (system, objects().find_map(|(node, _)| ingress::rules(*node)))
-    {
-        fleet.behind_ingress(system, rules);
+    let mut fleet = Fleet { system, kind, name, line, directives, beside, servers, front: None };
+    if system == "kubernetes" {
+        let all: Vec<Node<'_>> = others.iter().map(|(node, _)| *node).collect();
+        objects().any(|(node, _)| fleet.put_behind_ingress(*node, &all));
     }
     fleet
 }
@@ -178,21 +261,69 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
         let text = format!("preStop {}s", serves_s.unwrap_or(0));
         directives.push(Directive { line, text });
     }
-    let probe = "pod.containers.liveness_probe";
-    let asks = ["http_get", "grpc"].map(|way| format!("{probe}.{way}"));
-    if !directives.iter().any(|one| asks.iter().any(|way| rest(&one.text, way).is_some())) {
-        directives.retain(|one| rest(&one.text, probe).is_none());
+    let is_probe = |one: &Directive| rest(&one.text, LIVENESS).is_some();
+    let asks =
+        |one: &Directive| ["http", "grpc", "curl", "wget"].iter().any(|way| one.text.contains(way));
+    let is_port = |one: &&Directive| rest(&one.text, &format!("{LIVENESS}.tcp_socket")).is_some();
+    let probe: Vec<&Directive> = directives.iter().filter(|one| is_probe(one)).collect();
+    if let Some(line) = probe.first().map(|one| one.line)
+        && (probe.iter().any(is_port) || !probe.into_iter().any(asks))
+    {
+        directives.retain(|one| !is_probe(one));
+        directives.push(Directive { line, text: "livenessProbe without a request".to_owned() });
     }
 }
 
-/// The limits of `behavior.scaleUp`, as directives of their own: type and value belong together.
-fn scale_up(policy: Node<'_>) -> [Directive; 2] {
-    let kind = policy.text_of("type").to_lowercase();
-    let texts = [
-        format!("scaleUp.{kind} {}", policy.text_of("value")),
-        format!("scaleUp.every {}", policy.text_of("period_seconds")),
-    ];
-    texts.map(|text| Directive { line: policy.line(), text })
+/// Of an HPA: what only several keys say together. Its target is a share of the CPU that a container requests, and slots are all
+/// that it may use.
+fn read_autoscaler(
+    hpa: Node<'_>,
+    container: Option<Node<'_>>,
+    delay_s: u32,
+    directives: &mut Vec<Directive>,
+) {
+    let mut say =
+        |node: Node<'_>, text: String| directives.push(Directive { line: node.line(), text });
+    let cores = |key: &str| {
+        let text = container?.text_of(key);
+        let (number, parts) = text.strip_suffix('m').map_or((text, 1.0), |number| (number, 1e3));
+        number.parse().ok().map(|number: f64| number / parts).filter(|cores| *cores > 0.0)
+    };
+    let limit = cores("resources.limits.cpu");
+    let requested = limit.map(|limit| cores("resources.requests.cpu").unwrap_or(limit) / limit);
+    let mut targets: Vec<Node<'_>> =
+        hpa.get("spec.target_cpu_utilization_percentage").into_iter().collect();
+    for metric in hpa.items("spec.metrics") {
+        let resource = metric.get("resource").or(metric.get("container_resource"));
+        let cpu = resource.filter(|resource| resource.text_of("name") == "cpu");
+        match cpu.and_then(|cpu| {
+            cpu.get("target.average_utilization").or(cpu.get("target_average_utilization"))
+        }) {
+            Some(target) => targets.push(target),
+            None => say(metric, "a metric other than the utilization of CPU".to_owned()),
+        }
+    }
+    for target in targets {
+        let Ok(percent) = target.text().parse::<f64>() else { continue };
+        let share = (percent * requested.unwrap_or(1.0)).round().clamp(1.0, 100.0);
+        let of =
+            if requested.is_some() { "as a share of the CPU limit" } else { "without a CPU limit" };
+        say(target, format!("averageUtilization {of} {share}"));
+    }
+    for policy in hpa.items("spec.behavior.scale_up.policies") {
+        say(
+            policy,
+            format!(
+                "scaleUp.{} {}",
+                policy.text_of("type").to_lowercase(),
+                policy.text_of("value")
+            ),
+        );
+        say(policy, format!("scaleUp.every {}", policy.text_of("period_seconds")));
+    }
+    if delay_s > 0 && hpa.get("spec.max_replicas").is_some() {
+        say(hpa, format!("a new replica serves after {}s", SCALE_S + delay_s));
+    }
 }
 
 /// So many of all pods: `3` or `25%`.
@@ -216,7 +347,7 @@ fn budget(count: u32, directives: &[Directive]) -> Option<(u32, usize)> {
 /// if files say how many pods the fullest one has, or how many may go at once.
 fn rollout(
     workload: Node<'_>,
-    count: u32,
+    [count, delay_s]: [u32; 2],
     on_node: Option<u32>,
     directives: &[Directive],
 ) -> Vec<Directive> {
@@ -233,10 +364,9 @@ fn rollout(
         (0, 0) => (0, 1),
         parts => parts,
     };
-    let delay = "pod.containers.readiness_probe.initial_delay_seconds";
     let ready_s = START_S
-        + numbers(directives, delay).max().unwrap_or(0)
-        + workload.text_of("spec.min_ready_seconds").parse().unwrap_or(0);
+        + delay_s
+        + workload.text_of("spec.min_ready_seconds").parse().unwrap_or(0).min(DELAY_S_MAX);
     let every_s = f64::from(ready_s) / f64::from(surge + missing).max(1.0);
     let lasts_s = (every_s * f64::from(count + 1)) as u32 + ready_s;
     let budget = budget(count, directives);

@@ -10,6 +10,7 @@ mod envoy;
 mod kubernetes;
 pub mod traefik;
 mod directives; // what they mean
+mod notes; // what people are told of them
 mod fleet; // a fleet as a scenario
 mod chain; // proxies in front of it
 mod ingress; // of Kubernetes
@@ -19,7 +20,7 @@ pub use chain::Configuration;
 pub use fleet::{chosen, guessed, imported, in_front};
 
 /// A statement as words: `timeout server 30s`, `outlier_detection.interval 5s`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directive {
     pub line: usize,
     pub text: String,
@@ -48,6 +49,8 @@ pub struct Fleet {
     pub line: usize,
     /// Those for all servers.
     pub directives: Vec<Directive>,
+    /// What the file says of these servers in other places, such as a second route. It does not count, and is named.
+    beside: Vec<Directive>,
     pub servers: Vec<Server>,
     /// Proxies that forward to these load balancers, or are these themselves.
     front: Option<Box<Self>>,
@@ -66,24 +69,33 @@ pub fn read(text: &str) -> Option<Result<Vec<Fleet>, String>> {
     READERS.iter().find_map(|read| read(text))
 }
 
+/// Whether a text has objects of Kubernetes: several such files are one configuration.
+pub fn is_manifest(text: &str) -> bool {
+    text.contains("apiVersion") && haproxy::fleets(text).is_none()
+}
+
 /// Of `http://web:80/a`: `web:80`.
 fn host(address: &str) -> &str {
     let host = address.split_once("://").map_or(address, |(_, host)| host);
     host.split('/').next().unwrap_or(host)
 }
 
-/// What a directive says behind those words; `None` if it begins with others. Case and `_` do not count.
+/// What a directive says behind those words; `None` if it begins with others. Case, `_` and `-` do not count, and a
+/// last `*` stands for anything.
 pub fn rest<'t>(text: &'t str, words: &str) -> Option<&'t str> {
-    let mut left = text.chars();
-    for word in words.chars().filter(|c| *c != '_') {
-        let is_same = left.find(|c| *c != '_').is_some_and(|c| c.eq_ignore_ascii_case(&word));
+    let (mut left, counts) = (text.chars(), |c: &char| !matches!(c, '_' | '-'));
+    for word in words.chars().filter(counts) {
+        if word == '*' {
+            return Some("");
+        }
+        let is_same = left.find(counts).is_some_and(|c| c.eq_ignore_ascii_case(&word));
         if !is_same {
             return None;
         }
     }
     match left.as_str() {
         // Something within it.
-        inner if inner.starts_with('.') => Some(""),
+        inner if inner.starts_with(['.', '/']) => Some(""),
         value if value.is_empty() || value.starts_with([' ', '(']) => {
             Some(value.trim_matches([' ', '(', ')']))
         }

@@ -8,6 +8,9 @@ use super::{Directive, Fleet, Server, host};
 /// Blocks within blocks. Real files have 5 or so.
 const DEPTH_MAX: usize = 50;
 
+/// Most places that pass requests to one upstream and are looked at.
+const PASSES_MAX: usize = 100;
+
 /// A statement, and those within its braces.
 #[derive(Default)]
 struct Block {
@@ -96,12 +99,21 @@ fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
             kind: "reverse_proxy".to_owned(),
             name: "caddy".to_owned(),
             line: block.line,
-            directives: block.inner.iter().flat_map(directives).collect(),
+            directives: block.inner.iter().flat_map(with_inner).collect(),
             servers: names.map(server).collect(),
-            front: None,
+            ..Fleet::default()
         }]
     });
     proxies.collect()
+}
+
+/// A statement of Caddy, and those in its braces: `transport dial_timeout 3s`.
+fn with_inner(block: &Block) -> Vec<Directive> {
+    let inner = block.inner.iter().map(|Block { line, words, .. }| Directive {
+        line: *line,
+        text: format!("{} {}", block.words[0], words.join(" ")),
+    });
+    directives(block).into_iter().chain(inner).collect()
 }
 
 fn blocks(statements: Vec<Statement>) -> Result<Vec<Block>, String> {
@@ -174,10 +186,19 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
     let name = upstream.words.get(1).cloned().unwrap_or_default();
     let (servers, rules): (Vec<_>, Vec<_>) =
         upstream.inner.iter().partition(|statement| statement.words[0] == "server");
-    let around = passing(file, &name).unwrap_or_default();
-    let around = around.into_iter().filter(|statement| statement.inner.is_empty());
-    let valid: BTreeMap<&str, &Block> =
-        around.chain(rules).map(|statement| (&*statement.words[0], statement)).collect();
+    let mut all = passing(file, &name);
+    // That for all other paths gets most requests.
+    all.sort_by_key(|(is_root, _)| !is_root);
+    let mut all = all.into_iter().map(|(_, around)| around);
+    let around = all.next().unwrap_or_default();
+    let is_other = |other: &&Block| !around.iter().any(|own| own.words == other.words);
+    let beside = all.flatten().filter(is_other).flat_map(directives).collect();
+    let valid: BTreeMap<&str, &Block> = around
+        .into_iter()
+        .chain(rules)
+        .map(|statement| (&*statement.words[0], statement))
+        .collect();
+    let limit = connections(file, valid.contains_key("zone"));
     let server = |server: &Block| Server {
         name: server.words.get(1).cloned().unwrap_or_default(),
         count: 1,
@@ -189,29 +210,57 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
         kind: "upstream".to_owned(),
         name,
         line: upstream.line,
-        directives: valid.into_values().flat_map(directives).collect(),
+        directives: valid.into_values().flat_map(directives).chain(limit).collect(),
+        beside,
         servers: servers.into_iter().map(server).collect(),
         front: None,
     }
 }
 
-/// The statements beside the first `proxy_pass` to an upstream, after those of the blocks around it.
-fn passing<'b>(blocks: &'b [Block], upstream: &str) -> Option<Vec<&'b Block>> {
-    let passes = |statement: &Block| target(statement) == Some(upstream);
-    let inside = || blocks.iter().find_map(|block| passing(&block.inner, upstream));
-    let inside = if blocks.iter().any(passes) { Vec::new() } else { inside()? };
-    Some(blocks.iter().chain(inside).collect())
+/// `worker_connections` is for each worker: it counts where each of them is a load balancer.
+fn connections(file: &[Block], has_zone: bool) -> Option<Directive> {
+    let events = file.iter().filter(|block| block.words[0] == "events");
+    let limit =
+        events.flat_map(|events| &events.inner).find(|own| own.words[0] == "worker_connections")?;
+    let workers = file.iter().find(|own| own.words[0] == "worker_processes");
+    let workers = workers.and_then(|own| own.words.get(1)).map_or("1", String::as_str);
+    let is_each = workers == "1" || workers != "auto" && !has_zone;
+    let text = if is_each {
+        limit.words.join(" ")
+    } else {
+        "worker_connections of all workers".to_owned()
+    };
+    Some(Directive { line: limit.line, text })
+}
+
+/// For each `proxy_pass` to an upstream: whether it is in `location /`, and the statements beside it, after those of the blocks
+/// around it.
+fn passing<'b>(blocks: &'b [Block], upstream: &str) -> Vec<(bool, Vec<&'b Block>)> {
+    let is_here = blocks.iter().any(|statement| target(statement) == Some(upstream));
+    let inside = blocks.iter().flat_map(|block| {
+        let all = passing(&block.inner, upstream).into_iter();
+        all.map(|(is_root, own)| (is_root || block.words == ["location", "/"], own))
+    });
+    let outer = || blocks.iter().filter(|statement| statement.inner.is_empty());
+    // Each has a copy of the statements around it.
+    let all = is_here.then(|| (false, Vec::new())).into_iter().chain(inside).take(PASSES_MAX);
+    all.map(|(is_root, own)| (is_root, outer().chain(own).collect())).collect()
 }
 
 /// The whole statement, and each of its parameters: `server weight 3`.
 fn directives(statement: &Block) -> Vec<Directive> {
     let Block { line, words, .. } = statement;
-    let is_parameter = |word: &&String| words[0] == "server" || word.contains('=');
-    let parameters = words[1..].iter().filter(is_parameter);
+    let is_server = words[0] == "server";
+    let is_parameter = |word: &&String| is_server || word.contains('=');
+    let parameters = words.iter().skip(1 + usize::from(is_server)).filter(is_parameter);
     let parameters = parameters.map(|word| format!("{} {}", words[0], word.replacen('=', " ", 1)));
     // The key of a hash stands between the two.
     let is_ring = words[0] == "hash" && words.last().is_some_and(|word| word == "consistent");
-    let whole = if is_ring { "hash consistent".to_owned() } else { words.join(" ") };
+    let whole = match words.join(" ") {
+        _ if is_ring => "hash consistent".to_owned(),
+        whole if is_server => whole.replacen("server", "address", 1),
+        whole => whole,
+    };
     let texts = std::iter::once(whole).chain(parameters);
     texts.map(|text| Directive { line: *line, text }).collect()
 }

@@ -1,7 +1,7 @@
 //! Traefik: services of its dynamic configuration, in YAML or TOML.
 
 use super::yaml::{self, Node};
-use super::{Directive, Fleet, Server, host};
+use super::{Fleet, Server, host};
 
 pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
     let is_traefik = text.contains("loadBalancer") && text.contains("services");
@@ -35,8 +35,23 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
 }
 
 fn services(document: Node<'_>) -> Vec<Fleet> {
-    let around = document.entries("http.middlewares");
-    let around: Vec<Directive> = around.flat_map(|(_, one)| one.told("middleware")).collect();
+    // The API has them without `http`, and names with their provider: `retry@file`.
+    let all = |kind: &'static str| document.get("http").unwrap_or(document).entries(kind);
+    let is_same = |one: &str, other: &str| one.split('@').next() == other.split('@').next();
+    let around = |name: &str, service: Node<'_>| {
+        let routers = all("routers").filter(|(_, router)| is_same(router.text_of("service"), name));
+        let routers: Vec<Node<'_>> = routers.map(|(_, router)| router).collect();
+        // Routers may stand in another file.
+        let is_used = |(name, _): &(&str, Node<'_>)| {
+            let mut used = routers.iter().flat_map(|router| router.items("middlewares"));
+            routers.is_empty() || used.any(|used| is_same(used.text(), name))
+        };
+        let middlewares =
+            all("middlewares").filter(is_used).flat_map(|(_, one)| one.told("middleware"));
+        let transport = service.text_of("load_balancer.servers_transport");
+        let transports = all("servers_transports").filter(|(name, _)| is_same(name, transport));
+        middlewares.chain(transports.flat_map(|(_, one)| one.told("transport"))).collect()
+    };
     let server = |server: Node<'_>| Server {
         name: host(server.text_of("url")).to_owned(),
         count: 1,
@@ -48,10 +63,9 @@ fn services(document: Node<'_>) -> Vec<Fleet> {
         kind: "service".to_owned(),
         name: name.to_owned(),
         line: service.line(),
-        directives: [around.clone(), service.told("service")].concat(),
+        directives: [around(name, service), service.told("service")].concat(),
         servers: service.items("load_balancer.servers").map(server).collect(),
-        front: None,
+        ..Fleet::default()
     };
-    // The API has them without `http`.
-    document.entries("http.services").chain(document.entries("services")).map(fleet).collect()
+    all("services").map(fleet).collect()
 }

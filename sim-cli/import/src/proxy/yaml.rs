@@ -74,6 +74,11 @@ impl<'t> Node<'t> {
         self.0.span.start.line()
     }
 
+    /// Whether both are the same place of the file.
+    pub fn is(self, other: Self) -> bool {
+        std::ptr::eq(self.0, other.0)
+    }
+
     fn data(self) -> &'t YamlData<'t, MarkedYaml<'t>> {
         if let YamlData::Tagged(_, value) = &self.0.data { &value.data } else { &self.0.data }
     }
