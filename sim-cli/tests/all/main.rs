@@ -11,6 +11,7 @@ mod odd_inputs;
 mod prove;
 mod readme;
 mod report;
+mod reports;
 mod room;
 mod run;
 mod start;

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::process::{Command, Stdio};
 
-use crate::room::{Room, has, run};
+use crate::room::{ROOT, Room, has, run};
 
 const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[servers]]\ncount = 4\n\
     capacity = 2\nservice.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
@@ -78,4 +78,94 @@ fn a_run_ends_before_the_memory_is_full() {
         code == 2 && stderr.contains("at server 200; write a limit: servers.1.backlog"),
         "{stderr}"
     );
+}
+
+/// Runs `lbsim import` with 200 MB.
+fn imported(room: &Room, file: &str) -> (i32, String) {
+    let script = "ulimit -d 200000; exec \"$0\" import \"$1\"";
+    let mut command = Command::new("sh");
+    command.args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file]).current_dir(room.path(""));
+    let (code, _, said) = run(&mut command);
+    (code, said)
+}
+
+#[test]
+fn memory_follows_the_size_of_a_file() {
+    let room = Room::with(&[]);
+    let list = |count: u64, item: &dyn Fn(u64) -> String| {
+        (0..count).map(item).collect::<Vec<_>>().join(",")
+    };
+    let batch = |attributes: u64, spans: u64, first_ms: u64| {
+        let attribute = |i| format!(r#"{{"key":"a{i}","value":{{"stringValue":"{:500}"}}}}"#, "");
+        let span = |i| {
+            let start_ms = 1_795_514_400_000 + first_ms + i;
+            let end_ms = start_ms + 31;
+            format!(
+                r#"{{"kind":2,"startTimeUnixNano":"{start_ms}000000","endTimeUnixNano":"{end_ms}000000"}}"#
+            )
+        };
+        let [attributes, spans] = [list(attributes, &attribute), list(spans, &span)];
+        format!(
+            r#"{{"resourceSpans":[{{"resource":{{"attributes":[{attributes}]}},"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#
+        ) + "\n"
+    };
+    // Each span has all attributes of its process.
+    room.write("deep.json", &batch(1_000, 2_000, 0));
+    // More than 16 MiB, and the last line is cut off.
+    let long: String = (0..200).map(|number| batch(170, 10, 10 * number)).collect();
+    room.write("long.json", &long[..long.len() - 100]);
+    room.write("cut.json", &long[..80_000]);
+    assert_eq!(imported(&room, "cut.json").0, 2);
+    let keys = list(3_000, &|i| format!("a{i}: 1"));
+    let cluster = "load_assignment: {endpoints: [{lb_endpoints: [{}]}]}";
+    room.write("key.yaml", &format!("{cluster}\n? {}\n: {{{keys}}}\n", "k".repeat(100_000)));
+    for (file, expected) in
+        [("deep.json", "2000 requests"), ("long.json", "1990 requests"), ("key.yaml", "1 server")]
+    {
+        let (code, said) = imported(&room, file);
+        assert!(code == 0 && said.contains(expected), "{file}: {said}");
+    }
+}
+
+/// PowerShell writes UTF-16, and old comments are Latin-1.
+#[test]
+fn files_have_other_encodings() {
+    let room = Room::with(&[]);
+    let write = |name: &str, bytes: &[u8]| std::fs::write(room.path(name), bytes).expect(name);
+    let wide = |text: &str| -> Vec<u8> {
+        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+    };
+    write("wide.conf", &wide("upstream u { server a; server b; }"));
+    write("old.conf", b"# f\xfcr zwei\nupstream u { server a; server b; }");
+    for file in ["wide.conf", "old.conf"] {
+        has(&imported(&room, file).1, &["has 2 servers"]);
+    }
+    write("wide.toml", &wide(&format!("{FLEET}arrivals.poisson.rate = '50%'")));
+    has(&room.prints("check wide.toml"), &["4 servers"]);
+}
+
+#[test]
+fn files_of_others_neither_command_the_terminal_nor_change_what_is_compared() {
+    let fleet = format!("{FLEET}arrivals.poisson.rate = '50%'\n");
+    let room = Room::with(&[
+        (
+            "name.toml",
+            &fleet.replace("[policy.random]", "[policy.\"\\u001b]0;a\\u0007\"]\nof = 'random'"),
+        ),
+        ("set.toml", &format!("{fleet}[[drill.accidents]]\nname = 'a'\nset.policy = 'haproxy'")),
+    ]);
+    let (_, stdout, stderr) = room.lbsim("run name.toml --replications 1");
+    let said = stdout + &stderr;
+    assert!(said.contains("]0;a") && !said.contains(['\u{1b}', '\u{7}']), "{said}");
+    room.refuses("drill set.toml", "changes the policy");
+}
+
+/// The package of Python, with this program in place of that of its wheel.
+#[test]
+fn python_takes_values_of_notebooks_and_ends_the_program_with_itself() {
+    let room = Room::with(&[("s.toml", &format!("{FLEET}arrivals.poisson.rate = '50%'"))]);
+    let mut python = Command::new("python3");
+    python.args(["-B", &format!("{ROOT}/sim-cli/python/test.py"), env!("CARGO_BIN_EXE_lbsim")]);
+    let (code, _, errors) = run(python.current_dir(room.path("")));
+    assert_eq!(code, 0, "{errors}");
 }

@@ -212,6 +212,11 @@ fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
     page.run("undo(); undo(); undo()");
     page.wait("!now.accident");
     assert_eq!(page.run("now.toml"), own);
+
+    // Each side of a link would be a run.
+    let sides = "Promise.all([['random'], Array(900).fill('random'), { length: 3e7 }].map(sides =>
+        pack({ toml: '', sides }).then(unpack).then(() => 'opened', () => 'refused')))";
+    assert_eq!(page.run(sides), json!(["opened", "refused", "refused"]));
     assert_eq!(page.console, [""; 0]);
 }
 
