@@ -239,11 +239,12 @@ fn storm(layers: &[Layer], number: usize, front: &Scenario) -> Option<String> {
 fn waiting(layers: &[Layer], number: usize) -> Option<String> {
     let own = &layers[number];
     let mean = |metric| own.point.mean(metric).unwrap_or(0.0);
-    let ServerGroup { service, speed, .. } = &own.point.scenario.servers[0];
+    let ServerGroup { service, speed, conduct, .. } = &own.point.scenario.servers[0];
+    let usual_ns = conduct.calls.as_ref().map_or(0.0, |calls| calls.each * calls.latency_ns);
     let (held_ns, work_ns) =
         (mean("service_ms_mean") * MILLISECOND as f64, service.mean_ns() / speed);
     let other = layers.iter().find(|other| other.caller == Some(number))?;
-    (own.fails_by("full") && HALF * held_ns > work_ns).then(|| {
+    (own.fails_by("full") && HALF * held_ns > work_ns + usual_ns).then(|| {
         format!(
             "its servers are full of requests that wait for `{}`, {} on the mean: more of them ask it for even more at once",
             other.name,

@@ -3,7 +3,7 @@
 use bench_harness::sweep::plan::Checked;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{
-    ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FOR_ALL, FaultKind, FleetBehind,
+    ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FOR_ALL, FRONT, FaultKind, FleetBehind,
     OF_BALANCERS, Origin, PolicyConfig, Scenario, is_below, stated, states_tokens,
 };
 use sim_core::document::tables::lay;
@@ -208,9 +208,12 @@ impl<'a> Fleet<'a> {
             let system = policy.system().map_or(LBSIM, |(system, _)| system.name);
             let path = [FLEET, name, "policy", policy.name()];
             let path = if system == LBSIM { &path[..2] } else { &path };
-            // Nobody writes more retries into a database: they belong to one fleet.
+            // Nobody writes more retries into a database: they belong to one fleet. Nor a policy, if it is one server.
+            let has_choice = scenario.server_count() > 1;
             let is_meant = |change: &Change| {
-                system != LBSIM || change.most_retries().is_none_or(|most| most == 0)
+                let is_of_clients = has_choice || change.sets("workload");
+                system != LBSIM
+                    || is_of_clients && change.most_retries().is_none_or(|most| most == 0)
             };
             let own = of_system(scenario, system).into_iter().filter(is_meant);
             let own = own.map(|change| change.of_fleet(name, path));
@@ -219,6 +222,9 @@ impl<'a> Fleet<'a> {
         };
         let mut front = of_system(&self.scenario, self.system);
         front.extend(pool(&self.scenario));
+        for line in front.iter_mut().flat_map(|change| &mut change.lines).filter(|_| has_fleets) {
+            line.place = format!("for `{FRONT}`, {}", line.place);
+        }
         let fleets: Vec<(Vec<Change>, bool)> = std::iter::once((front, retries(&self.scenario)))
             .chain(self.scenario.behind.iter().map(behind))
             .collect();

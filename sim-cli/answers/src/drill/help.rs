@@ -22,6 +22,9 @@ const SHOWN: usize = 2;
 /// A change eases an accident that still hurts if it leaves less than this share of the harm.
 const EASES: f64 = 0.5;
 
+/// No change is advised with which so many more requests fail in an accident that hurts already, as a share.
+const RUINS: f64 = 0.2;
+
 /// A change in the accidents that hurt.
 struct Tried {
     change: Change,
@@ -117,8 +120,17 @@ impl Search<'_> {
         let harm = |(_, row): &(usize, &Row)| self.objective.harm(&one(&row.points[0]));
         let now = hurting.iter().map(harm).collect();
         let now = Tried { change: Change::default(), harm: now, holds: false };
+        let most = hurting.iter().zip(&now.harm);
+        let most =
+            most.map(|((_, row), harm)| if is_lost(&row.points[0]) { 1.0 } else { harm + RUINS });
+        let most: Vec<f64> = most.collect();
         let (hurting, sound) = (accidents(&hurting), accidents(&sound));
-        let mut found = self.tried(&hurting, candidates.to_vec())?;
+        let tried = |changes| -> Result<Vec<Tried>, Failure> {
+            let mut found = self.tried(&hurting, changes)?;
+            found.retain(|tried| tried.harm.iter().zip(&most).all(|(harm, most)| harm <= most));
+            Ok(found)
+        };
+        let mut found = tried(candidates.to_vec())?;
         // One line is better than two, unless these help clearly more.
         let is_solved = found.iter().any(|one| one.holds && one.change.repeats().is_none());
         let enough = HELPS * found.iter().map(Tried::total).fold(HELPS * now.total(), f64::min);
@@ -131,7 +143,7 @@ impl Search<'_> {
         let has_fleets = !self.fleet.scenario.behind.is_empty();
         let all = if has_fleets && !is_solved { in_all_fleets(&found, &now) } else { None };
         let pairs = all.into_iter().chain(pairs).take(PAIRS).map(|pair| pair.change).collect();
-        let mut pairs = self.tried(&hurting, pairs)?;
+        let mut pairs = tried(pairs)?;
         let undoes_more = |pair: &Tried| found.iter().all(|one| pair.undoes_more(one, &now));
         pairs.retain(|pair| pair.total() < enough || has_fleets && undoes_more(pair));
         // Where nothing helps on the whole, what mends one accident is worth a line.

@@ -12,7 +12,7 @@ use super::assumed::{Guess, guesses};
 use super::changes::Change;
 use super::fewest::{Fewest, Unknown};
 use super::fleet::Fleet;
-use super::judge::{Mark, Objective, Row, failed, p99_ms, share};
+use super::judge::{Mark, Objective, Row, failed, figures, p99_ms, share};
 use super::reserve::{Curve, Reserve};
 use crate::output::Failure;
 use crate::output::number::counted;
@@ -109,11 +109,14 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
     if !hurt.is_empty() {
         let candidates = search.candidates();
         drill.tried = candidates.len();
-        told(&format!(
-            "{} break the objective; trying {}",
-            counted(hurt.len() as u64, "accident"),
-            counted(drill.tried as u64, "change")
-        ));
+        // Who stops the drill now knows that much.
+        let line = |row: &usize| {
+            let Row { accident, points } = &drill.rows[*row];
+            format!("  {}: {}\n", accident.name, figures(&points[0]))
+        };
+        let broken: String = hurt.iter().map(line).collect();
+        let tried = counted(drill.tried as u64, "change");
+        told(&format!("these break the objective:\n{broken}trying {tried}"));
         search.help(&mut drill, &hurt, &candidates)?;
     }
     Ok(drill)
