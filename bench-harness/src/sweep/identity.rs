@@ -98,6 +98,23 @@ mod tests {
     }
 
     #[test]
+    fn errors_that_checks_do_not_see_are_another_run_only_if_checks_ask() {
+        let id = |kind: &str, checks: &str| {
+            let text = format!(
+                "name = 'x'
+                duration = '2s'
+                policy.haproxy.health_checks.kind = '{kind}'
+                servers = [{{ count = 5, capacity = 4, service.exponential.mean = '10ms' }}]
+                workload.arrivals.poisson.rate = '70%'
+                faults = [{{ at = '1s', fail_fast = {{ servers = '0..1', checks = '{checks}' }} }}]"
+            );
+            of_scenario(&Scenario::parse(&text, &[], &|_| unreachable!()).expect("valid"), None)
+        };
+        assert_eq!(id("connection", "pass"), id("connection", "fail"));
+        assert_ne!(id("request", "pass"), id("request", "fail"));
+    }
+
+    #[test]
     fn an_id_depends_on_what_changes_results_and_on_nothing_else() {
         let scenario = fleet::scenario(10, 2, "two_choices", 1_000);
         let id = of_scenario(&scenario, None);

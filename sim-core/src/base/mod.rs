@@ -12,6 +12,7 @@ pub mod recent; // entries in the order of their last use
 pub mod numbered; // values by numbers that count up
 pub mod tournament; // the least of many keys
 pub mod ties; // a random one of those with the least key
+pub mod queues; // the one that has had it for longest
 pub mod timing_wheel;
 pub mod event_order; // sorts the events of a tick
 pub mod latency_table; // compact histogram

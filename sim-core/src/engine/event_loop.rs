@@ -21,8 +21,8 @@ use crate::policy::view::Freshness;
 const NODES_MAX: [u32; 2] = [16, 128];
 /// With more arrivals in a tick, phases are as fast.
 const ARRIVALS_MAX: f64 = 8.0;
-/// Arrivals in a tick of messages, on average.
-const ARRIVALS: f64 = 7.0;
+/// Arrivals in a tick of messages, on average; with retries there are more messages.
+const ARRIVALS: [f64; 2] = [8.0, 5.0];
 
 #[derive(Debug)]
 pub struct EventLoop {
@@ -61,7 +61,8 @@ impl EventLoop {
 
     /// Also sets the ticks of messages.
     pub fn new(scenario: &Scenario, setup: &mut Setup) -> Self {
-        let tick_ns = (ARRIVALS * 1e9 / scenario.arrivals_per_s()) as Nanos;
+        let tick_ns = (ARRIVALS[usize::from(setup.needs_general_loop)] * 1e9
+            / scenario.arrivals_per_s()) as Nanos;
         setup.fleet.ticks = Ticks::new(tick_ns.clamp(1, TICK_NS_MAX), setup.ticks.quantum_ns);
         let delay_ns = scenario.engine.tick_ns;
         // A control step that servers call for must find them at its moment.
@@ -266,7 +267,7 @@ fn work_plain(tick: &mut Tick<'_>) {
         };
         match single::send_plain(&shared, nodes, worker, id) {
             Some((at_ns, sent)) if at_ns < until_ns => {
-                servers.receive_plain(setup, at_ns, &sent, responses)
+                servers.receive_plain(setup, at_ns, &sent, responses);
             }
             sent => events.sent.extend(sent),
         }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::prelude::*;
-use super::ranking::{Ranking, Watch};
+use super::ranking::{Ranking, Watch, Winner};
 
 settings! {
     #[derive(Eq)]
@@ -28,9 +28,12 @@ impl Parameters for LeastConnectionsConfig {
         boxed(LeastConnections {
             config: self.clone(),
             weights: Arc::clone(&fleet.weights),
-            ranking: Ranking::new(fleet, !self.takes_oldest),
-            changed: vec![0.0; fleet.servers as usize],
-            changes: 0.0,
+            ranking: Ranking::new(
+                fleet,
+                if self.takes_oldest { Winner::Oldest } else { Winner::Random },
+            ),
+            changed: vec![0; fleet.servers as usize],
+            changes: 0,
             had_slow_starts: false,
         })
     }
@@ -42,15 +45,15 @@ struct LeastConnections {
     weights: Arc<[f64]>,
     ranking: Ranking,
     /// The last change of the key, by server. Changes are numbered.
-    changed: Vec<f64>,
-    changes: f64,
+    changed: Vec<u64>,
+    changes: u64,
     /// At the last selection.
     had_slow_starts: bool,
 }
 
 impl LeastConnections {
     fn change(&mut self, server: ServerId) {
-        self.changes += 1.0;
+        self.changes += 1;
         self.changed[server.index()] = self.changes;
     }
 }

@@ -17,7 +17,7 @@ impl Policy for LeastLoaded {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let TwoChoicesConfig { signal, capacity_gate, .. } = self.config;
         self.ranking.choose(candidates, capacity_gate, stream, |_, state| {
-            (signal.load(candidates, state).into(), 0.0)
+            (signal.load(candidates, state).into(), 0)
         })
     }
 

@@ -5,6 +5,7 @@
 
 use super::prelude::*;
 use super::view::Outlook;
+use crate::base::queues::Queues;
 use crate::base::ties::Ties;
 use crate::base::tournament::Tournament;
 
@@ -60,8 +61,17 @@ impl Watch {
         if self.outlook.is_some_and(|outlook| candidates.is_within(&outlook)) {
             // News come in no fixed order, and some servers have several.
             self.changed.extend(candidates.excluded());
-            self.changed.sort_unstable();
-            self.changed.dedup();
+            match &mut self.changed[..] {
+                // The usual case: one request was sent, and one has ended.
+                [one, other] if one != other => {
+                    (*one, *other) = ((*one).min(*other), (*one).max(*other));
+                }
+                [] | [_] => {}
+                _ => {
+                    self.changed.sort_unstable();
+                    self.changed.dedup();
+                }
+            }
         } else {
             self.changed.clear();
             self.changed.extend(0..candidates.len());
@@ -88,30 +98,39 @@ pub struct Ranking {
 
 #[derive(Debug)]
 enum Order {
-    Ranked(Tournament),
+    First(Tournament),
+    Oldest(Queues),
     Random(Ties),
 }
 
+/// Which one of several servers with the least key is selected.
+#[derive(Clone, Copy, Debug)]
+pub enum Winner {
+    /// That with the lowest id.
+    First,
+    /// That whose key has the lowest number of a change, then the first.
+    Oldest,
+    Random,
+}
+
 impl Ranking {
-    /// `is_random`: of several servers with the least key a random one is selected, otherwise the one with the lowest
-    /// rank, then the lowest id.
-    pub fn new(fleet: &Fleet, is_random: bool) -> Self {
+    pub fn new(fleet: &Fleet, winner: Winner) -> Self {
         let servers = fleet.servers as usize;
-        let order = if is_random {
-            Order::Random(Ties::new(servers))
-        } else {
-            Order::Ranked(Tournament::new(servers))
+        let order = match winner {
+            Winner::First => Order::First(Tournament::new(servers)),
+            Winner::Oldest => Order::Oldest(Queues::new(servers)),
+            Winner::Random => Order::Random(Ties::new(servers)),
         };
         Self { watch: Watch::default(), order }
     }
 
-    /// The eligible server with the least key. `rank` gives key and rank of a server.
+    /// The eligible server with the least key. `rank` gives the key of a server, and the number of its last change.
     pub fn choose(
         &mut self,
         candidates: &Candidates<'_>,
         gate: bool,
         stream: &mut Stream,
-        rank: impl Fn(u32, &ServerState) -> (f64, f64),
+        rank: impl Fn(u32, &ServerState) -> (f64, u64),
     ) -> Option<ServerId> {
         let Self { watch, order } = self;
         watch.update(candidates, |server| {
@@ -119,12 +138,16 @@ impl Ranking {
             let is_eligible = candidates.is_eligible_by(server, state, gate);
             let entry = is_eligible.then(|| rank(server, state));
             match order {
-                Order::Ranked(tournament) => tournament.set(server, entry),
+                Order::First(tournament) => {
+                    tournament.set(server, entry.map(|(key, _)| (key, 0.0)))
+                }
+                Order::Oldest(queues) => queues.set(server, entry),
                 Order::Random(ties) => ties.set(server, entry.map(|(key, _)| key)),
             }
         });
         let server = match order {
-            Order::Ranked(tournament) => tournament.first().map(|(server, _)| server),
+            Order::First(tournament) => tournament.first().map(|(server, _)| server),
+            Order::Oldest(queues) => queues.first(),
             Order::Random(ties) => ties.draw(stream),
         };
         server.map(ServerId)

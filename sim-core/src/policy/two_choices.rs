@@ -5,7 +5,7 @@
 
 use super::least_loaded::LeastLoaded;
 use super::prelude::*;
-use super::ranking::Ranking;
+use super::ranking::{Ranking, Winner};
 use super::view::View;
 use crate::base::rng::distinct_pair;
 
@@ -65,7 +65,8 @@ impl Parameters for TwoChoicesConfig {
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let config = self.clone();
         if self.choices.is_none() {
-            let ranking = Ranking::new(fleet, self.ties == DrawTies::Random);
+            let winner = if self.ties == DrawTies::Random { Winner::Random } else { Winner::First };
+            let ranking = Ranking::new(fleet, winner);
             return boxed(LeastLoaded { config, ranking });
         }
         // In subsets, priority levels and zones servers are drawn in other ways.

@@ -14,8 +14,8 @@ const PLACE_BYTES: f64 = 4.0;
 const POINT_BYTES: f64 = 28.0;
 /// A load balancer without its view.
 const NODE_BYTES: f64 = 6_000.0;
-/// A server with its streams and heartbeats.
-const SERVER_BYTES: f64 = 700.0;
+/// A server with its streams and heartbeats, in both models.
+const SERVER_BYTES: f64 = 770.0;
 /// What a load balancer knows of a server.
 const VIEW_BYTES: f64 = 24.0;
 /// What most policies remember of a server besides.

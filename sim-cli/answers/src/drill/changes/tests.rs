@@ -174,6 +174,9 @@ fn each_fleet_has_accidents_and_lines_also_together() {
     let lines = tried(include_str!("../../../../../data/scenarios/database.toml"));
     let pool = "shop: at most 10 calls at once, and others fail without waiting";
     assert!(lines.iter().any(|line| line == pool), "{lines:#?}");
+    let of_one_server = lines.iter().filter_map(|line| line.strip_prefix("postgres: "));
+    assert!(of_one_server.clone().all(|line| line.starts_with("workload.")), "{lines:#?}");
+    assert!(of_one_server.count() > 0);
     for name in ["after database has stood still for 10 s", "a server of service hangs"] {
         assert!(accidents.iter().any(|own| own == name), "{name}: {accidents:#?}");
     }
