@@ -392,6 +392,9 @@ impl Point {
             && !discovery.tells_crashes;
         let all_fail = worst.is_some_and(|counts| counts.failed_share() > ALL_FAIL);
         let is_calm = scenario.is_calm();
+        let fails_some =
+            |fault: &Fault| matches!(fault.kind, FaultKind::FailFast { share, .. } if share < 1.0);
+        let fail_some = scenario.faults.iter().all(fails_some);
         let hits_all = |nodes: bool| {
             let mut faults = scenario.faults.iter().enumerate();
             faults.any(|(number, fault)| {
@@ -411,6 +414,9 @@ impl Point {
                 "all load balancers were away at once, so no other one could take over"
             }
             Cause::ERRORS if hits_all(false) => "all servers answer errors, so no selection helps",
+            Cause::NO_SERVER if fail_some && hits_all(false) && self.config().judges_servers() => {
+                "all servers answer some errors, so all are taken out for the `fail_timeout`: `max_fails=0` helps, or no retries of errors"
+            }
             Cause::DOWN | Cause::NO_SERVER if all_fail && hits_all(false) => {
                 "all servers were away at once, so no selection helps"
             }

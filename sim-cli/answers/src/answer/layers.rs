@@ -71,7 +71,7 @@ fn crowd(front: &Scenario, fleet: &FleetBehind) -> Option<String> {
         let path = fleet.map_or(String::new(), |fleet| format!("fleet.{}.", name(&fleet.name)));
         format!("{path}servers.{place}.{key}")
     };
-    let (mut open, mut limits) = (0, Vec::new());
+    let (mut open, mut callers, mut limits) = (0, 0, Vec::new());
     for (place, group) in calling.servers.iter().enumerate() {
         let Some(calls) = group.conduct.calls.as_ref().filter(|it| it.fleet == fleet.name) else {
             continue;
@@ -80,6 +80,7 @@ fn crowd(front: &Scenario, fleet: &FleetBehind) -> Option<String> {
         let shares = group.conduct.discipline == Discipline::ProcessorSharing;
         let most = if shares { u32::MAX } else { group.capacity };
         open += u64::from(calls.limit?.min(most)) * u64::from(group.count);
+        callers += u64::from(group.count);
         limits.push(key(caller, place, "calls.limit"));
     }
     let accepts = |group: &ServerGroup| {
@@ -89,8 +90,10 @@ fn crowd(front: &Scenario, fleet: &FleetBehind) -> Option<String> {
     let accepted = fleet.scenario.servers.iter().map(accepts).sum::<Option<u64>>()?;
     (open > accepted).then(|| {
         format!(
-            "its callers may open {open} connections together, and it accepts {accepted}. It refuses the others: lower {}, or raise {}",
+            "its callers may open {open} connections together, and it accepts {accepted}. It refuses the others: lower {} to {}, or raise {} \
+             (`max_connections`). Then requests wait instead, and `lbsim drill --against` shows what that costs",
             listed(&limits),
+            (accepted / callers).max(1),
             key(Some(fleet), 0, "backlog")
         )
     })

@@ -31,8 +31,10 @@ impl Difference {
         new && (!old || self.must_hold)
     }
 
+    /// Also if one figure is better and the other one worse.
     pub fn matters(&self) -> bool {
-        self.order() != Some(Ordering::Equal) || self.fails()
+        let is_mixed = matches!(&self.points, [Some(old), Some(new)] if is_worse(old, new));
+        self.order() != Some(Ordering::Equal) || is_mixed || self.fails()
     }
 
     /// `Greater`: the new fleet does worse. `None`: only one of them has this accident.

@@ -183,10 +183,18 @@ impl<'a> Fleet<'a> {
         // Only servers in front can be twice as many.
         let servers = &self.scenario.servers[0];
         let calls = |name: &str| servers.conduct.calls.as_ref().is_some_and(|c| c.fleet == name);
-        let filled = |FleetBehind { name, .. }: &FleetBehind| {
+        let filled = |FleetBehind { name, scenario, .. }: &FleetBehind| {
+            let count = scenario.configured_count();
             let twice = calls(name).then(|| (2 * servers.count).to_string());
-            let own = [("{fleet}", Some(name.clone())), ("{twice}", twice)];
-            self.filled(accident, &[words, &own].concat())
+            let every = (count > 1).then(|| self.every(count));
+            let one = (count > 1).then(|| "0..1".to_owned());
+            let own = [
+                ("{fleet}", Some(name.clone())),
+                ("{twice}", twice),
+                ("{every}", every),
+                ("{one}", one),
+            ];
+            self.filled(accident, &[&own, words].concat())
         };
         self.scenario.behind.iter().filter_map(filled).collect()
     }
@@ -272,6 +280,11 @@ impl<'a> Fleet<'a> {
         }
     }
 
+    /// The time from one restart to the next.
+    fn every(&self, servers: u32) -> String {
+        format_duration((self.stretch * RESTART_NS / u64::from(servers.max(1))).max(1))
+    }
+
     /// What the words in braces mean here; `None`: the fleet lacks it.
     fn words(&self) -> [(&'static str, Option<String>); 12] {
         let servers = self.scenario.configured_count();
@@ -289,7 +302,6 @@ impl<'a> Fleet<'a> {
         let behind_ns = calls.map_or(0.0, |calls| P99_OF_MEAN * calls.each * calls.latency_ns);
         let patience_ns =
             p99_ns.map(|p99| (PATIENCE * (p99 + behind_ns as Nanos)).next_multiple_of(MILLISECOND));
-        let every_ns = self.stretch * RESTART_NS / u64::from(servers.max(1));
         let tenth = format!("0..{}", (servers / 10).max(1));
         let has_tokens = first.conduct.tokens.is_some();
         let connections = self.scenario.balancer(0).attempts.connections.and_then(|own| {
@@ -305,7 +317,7 @@ impl<'a> Fleet<'a> {
             ("{decoder}", (readers > 0).then(|| format!("{readers}..{}", readers + 1))),
             ("{tenth}", Some(tenth)),
             ("{zone}", zones.first().map(|zone| (*zone).to_owned())),
-            ("{every}", Some(format_duration(every_ns.max(1)))),
+            ("{every}", Some(self.every(servers))),
             ("{never}", (!are_pods(self.system, first)).then(|| "never".to_owned())),
             ("{patience}", patience_ns.map(format_duration)),
             ("\"{hot}\"", self.scenario.workload.keys.as_ref().map(KeysConfig::hot)),

@@ -200,9 +200,19 @@ pub fn is_lost(point: &Point) -> bool {
     doomed(point) > LOST
 }
 
-/// Share of the requests that all servers answer with errors. After an outage it takes checks every second one more to notice.
+/// Share of the requests that all servers of a fleet answer with errors.
 fn doomed(point: &Point) -> f64 {
-    let Scenario { faults, warmup_ns, duration_ns, .. } = &*point.scenario;
+    let front = &*point.scenario;
+    let behind = front.behind.iter().map(|fleet| {
+        let calling = (fleet.scenario.arrivals_per_s() / front.arrivals_per_s()).min(1.0);
+        calling * doomed_in(&fleet.scenario)
+    });
+    behind.fold(doomed_in(front), f64::max)
+}
+
+/// The same of one fleet. After an outage it takes checks every second one more to notice.
+fn doomed_in(scenario: &Scenario) -> f64 {
+    let Scenario { faults, warmup_ns, duration_ns, .. } = scenario;
     let counted_ns = (duration_ns - warmup_ns) as f64;
     let shares = faults.iter().enumerate().filter_map(|(number, fault)| {
         let share = match fault.kind {
@@ -214,7 +224,7 @@ fn doomed(point: &Point) -> f64 {
         let lasts_ns = end_ns.min(*duration_ns).saturating_sub(fault.at_ns.max(*warmup_ns));
         let noticing_ns = if share < 1.0 { 0 } else { SECOND };
         let lost_ns = share * lasts_ns as f64 + noticing_ns as f64;
-        fault.hits_all(&point.scenario, number).then_some((lost_ns / counted_ns).min(1.0))
+        fault.hits_all(scenario, number).then_some((lost_ns / counted_ns).min(1.0))
     });
     shares.fold(0.0, f64::max)
 }

@@ -46,8 +46,8 @@ pub struct Drill {
     pub rows: Vec<Row>,
     /// Changes that help, the best first.
     pub help: Vec<Help>,
-    /// How many changes were tried.
-    pub tried: usize,
+    /// All changes that were tried alone.
+    pub tried: Vec<Change>,
     /// The fewest servers: with today's policy, and with the best change.
     pub fewest: Vec<Result<Fewest, Unknown>>,
     pub reserves: Vec<Reserve>,
@@ -108,16 +108,16 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
     let hurt = drill.broken(0);
     if !hurt.is_empty() {
         let candidates = search.candidates();
-        drill.tried = candidates.len();
         // Who stops the drill now knows that much.
         let line = |row: &usize| {
             let Row { accident, points } = &drill.rows[*row];
             format!("  {}: {}\n", accident.name, figures(&points[0]))
         };
         let broken: String = hurt.iter().map(line).collect();
-        let tried = counted(drill.tried as u64, "change");
+        let tried = counted(candidates.len() as u64, "change");
         told(&format!("these break the objective:\n{broken}trying {tried}"));
         search.help(&mut drill, &hurt, &candidates)?;
+        drill.tried = candidates;
     }
     Ok(drill)
 }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use comfy_table::{LineStyle, Table, TableStyle};
 use sim_core::base::time::seconds;
-use sim_core::config::{FaultKind, PolicyConfig};
+use sim_core::config::{FRONT, FaultKind, PolicyConfig, Scenario};
 use sim_core::report::Point;
 
 use super::against::Difference;
@@ -45,6 +45,7 @@ pub fn text(drill: &Drill) -> String {
     );
     for paragraph in [
         lines(drill),
+        others(drill),
         causes(drill),
         forgotten(drill),
         reserves(drill),
@@ -83,7 +84,7 @@ pub fn differences(
     let mut table = table(names.iter().cloned());
     let titles = [
         ("worse", Some(Greater)),
-        ("the same", Some(Equal)),
+        ("neither better nor worse on the whole", Some(Equal)),
         ("better", Some(Less)),
         ("only in one of them", None),
     ];
@@ -113,10 +114,11 @@ pub fn verdict(drill: &Drill) -> String {
     let broken = drill.broken(0).len();
     let all = format!("{broken} accidents that break the objective");
     let Some(best) = drill.help.first() else {
-        let tried = match drill.tried {
+        let tried = match drill.tried.len() {
             0 => "No change of the configuration is known that could help".to_owned(),
-            1 => "The change of the configuration that was tried does not help".to_owned(),
-            tried => format!("None of {tried} changes of the configuration helps"),
+            1 => "The change of the configuration that was tried does not help without harm"
+                .to_owned(),
+            tried => format!("None of {tried} changes of the configuration helps without harm"),
         };
         let others = if broken > 1 { format!(" in the {all}") } else { String::new() };
         return format!("{tried}{others}.");
@@ -180,8 +182,17 @@ pub fn legend(objective: &Objective, point: &Point) -> String {
     };
     let is_first = usual(&point.scenario) == FIRST_TOKEN;
     let what = if is_first { "to the first token" } else { "of those answered" };
+    let Scenario { behind, policies, .. } = &*point.scenario;
+    let front = (!behind.is_empty()).then(|| {
+        let servers = counted(point.scenario.configured_count().into(), "server");
+        let policy = policies[point.index].name();
+        format!(
+            "accidents that name no fleet happen in `{FRONT}`, which is {policy} with {servers}\n"
+        )
+    });
+    let front = front.unwrap_or_default();
     format!(
-        "fail, p99 ({what}): from the beginning of the accident, or after all servers have failed, to 5 s after its end; for: until all is well again\n\
+        "{front}fail, p99 ({what}): from the beginning of the accident, or after all servers have failed, to 5 s after its end; for: until all is well again\n\
          objective: {}{own}; ✗ breaks it, ~ only for some seconds; what all servers answer with errors does not count",
         objective.text()
     )
@@ -263,6 +274,18 @@ fn lines(drill: &Drill) -> String {
         pasted(policy, &summary::steps(drill.file.as_ref(), change)) + &effects.collect::<String>()
     };
     titled("the lines", (1..).zip(&drill.help).map(line))
+}
+
+/// The lines that are no part of any advice.
+fn others(drill: &Drill) -> String {
+    let is_advised = |change: &&Change| {
+        let has_all =
+            |help: &Help| change.lines.iter().all(|line| help.change.lines.contains(line));
+        drill.help.iter().any(has_all)
+    };
+    let others = drill.tried.iter().filter(|change| !is_advised(change));
+    let title = "also tried: these help less or not at all, or do harm elsewhere";
+    titled(title, others.map(|change| format!("  {}\n", change.line)))
 }
 
 /// `a server hangs: 0.9 % fail instead of 0 %`: what has become worse (`sign` 1) or better (-1), or else how long it is bad.

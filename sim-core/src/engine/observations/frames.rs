@@ -24,6 +24,8 @@ pub struct FrameRecorder {
     arrivals: Vec<u32>,
     /// All latencies up to the end of each of the last intervals, which make up a second at least.
     latencies: VecDeque<RecentTable>,
+    /// So many do; a short run may have fewer.
+    intervals: usize,
 }
 
 impl FrameRecorder {
@@ -31,13 +33,13 @@ impl FrameRecorder {
     pub fn new(setup: &Setup, interval_ns: Nanos) -> Self {
         let quanta = interval_ns / setup.ticks.quantum_ns;
         assert!(quanta > 0, "a frame is at least a quantum long");
-        let intervals = SECOND.div_ceil(interval_ns) as usize;
         Self {
             quanta,
             start_ns: 0,
             counts: Counts::default(),
             arrivals: vec![0; setup.servers as usize],
-            latencies: vec![RecentTable::default(); intervals].into(),
+            latencies: VecDeque::new(),
+            intervals: SECOND.div_ceil(interval_ns) as usize,
         }
     }
 
@@ -94,7 +96,8 @@ impl FrameRecorder {
         sent: &[(u32, Nanos)],
     ) -> RecentTable {
         self.latencies.push_back(latencies.clone());
-        let before = self.latencies.pop_front().unwrap_or_default();
+        let is_full = self.latencies.len() > self.intervals;
+        let before = self.latencies.pop_front_if(|_| is_full).unwrap_or_default();
         let mut latencies = latencies.since(&before);
         for (id, node) in (0..).zip(in_flight) {
             let arrivals = node.arrivals(to_node(sent, id, |sent| sent.0));
