@@ -48,6 +48,8 @@ pub enum Unknown {
     Guessed,
     /// They are only so busy, with so many slots.
     Idle(f64, u32),
+    /// They only pass requests on to another fleet.
+    Proxies,
     /// An autoscaler decides.
     Scaled,
     /// The fleet does badly while nothing happens.
@@ -68,8 +70,10 @@ fn busy(scenario: &Scenario) -> f64 {
 }
 
 fn unknown(scenario: &Scenario, group: usize) -> Option<Unknown> {
+    let calls = scenario.servers[group].conduct.calls.as_ref();
     match busy(scenario) {
         _ if !scenario.guesses_of_load().is_empty() => Some(Unknown::Guessed),
+        _ if calls.is_some_and(|calls| calls.passes_errors) => Some(Unknown::Proxies),
         _ if scenario.is_scaled() => Some(Unknown::Scaled),
         busy if busy < BUSY_LEAST => Some(Unknown::Idle(busy, scenario.servers[group].capacity)),
         busy if busy >= 1.0 && scenario.workload.closed_loop.is_none() => Some(Unknown::Sick),

@@ -3,8 +3,8 @@
 use bench_harness::sweep::plan::Checked;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{
-    ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FOR_ALL, FRONT, FaultKind, FleetBehind,
-    OF_BALANCERS, Origin, PolicyConfig, Scenario, is_below, stated, states_tokens,
+    ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FOR_ALL, FRONT, FaultKind,
+    FleetBehind, OF_BALANCERS, Origin, PolicyConfig, Scenario, is_below, stated, states_tokens,
 };
 use sim_core::document::tables::lay;
 use sim_core::document::toml_tree::name;

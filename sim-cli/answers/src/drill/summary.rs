@@ -264,7 +264,7 @@ pub fn servers(drill: &Drill) -> Option<String> {
 pub fn fewest(found: &Result<Fewest, Unknown>) -> Option<String> {
     let Fewest { own, enough, too_few, mean_ms } = match found {
         Ok(found) => found,
-        Err(Unknown::Guessed | Unknown::Sick) => return None,
+        Err(Unknown::Guessed | Unknown::Sick | Unknown::Proxies) => return None,
         Err(Unknown::Scaled) => {
             return Some("your autoscaler decides how many servers you have".into());
         }
