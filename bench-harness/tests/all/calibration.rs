@@ -406,7 +406,7 @@ fn prompts_go_where_real_routers_send_them() {
         let wrong = |(metric_name, real): (&String, &toml::Value)| {
             let real = real.as_float().unwrap_or_else(|| number(real).into());
             let slack = match metric_name.as_str() {
-                "hit_share" => 0.025,
+                "hit_share" => 0.02,
                 "idle_servers" => 0.0,
                 "latency_ms_mean" => 0.05 * real,
                 _ => 10.0 + 0.1 * real,

@@ -166,7 +166,7 @@ fn rows(settings: &[Setting]) -> String {
 const PRESETS_USE: &str = "[policy]\npreset = \"NAME\", or [\"NAME\", \"NAME\"]; \
                            [policy.NAME] holds what is to differ\n";
 
-fn preset(Preset { name, system, policy, settings, beside }: &Preset) -> Entry {
+fn preset(Preset { name, system, policy, settings, beside, .. }: &Preset) -> Entry {
     let beside = if beside.is_empty() { "" } else { &format!("beside it: {beside}\n") };
     let text = format!("\n{name}: {system}\npolicy {policy}\n{beside}{}", rows(settings));
     ((*name).to_owned(), text)

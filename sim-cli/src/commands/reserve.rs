@@ -13,7 +13,7 @@ use crate::simulate::simulate_like;
 
 /// Load beside what servers can do.
 const MORE_LOAD: f64 = 0.2;
-/// With more requests in an accident, the search for the fewest servers takes minutes.
+/// With more requests in an accident, the search for the fewest servers takes minutes. So it does for a language model.
 const REQUESTS_MOST: f64 = 300_000.0;
 
 /// How few servers survive accidents, as a drill says it. Empty if the alternatives are no numbers of servers under today's policy, if
@@ -38,10 +38,18 @@ pub fn of_servers(
     for set in [drilled.set, &[drilled.set, &highest].concat()] {
         let fleet = Fleet::new(&drilled.given.text, set, &read, &simulate);
         let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
-        if fleet.requests > REQUESTS_MOST {
+        if fleet.requests > REQUESTS_MOST || fleet.scenario.workload.tokens.is_some() {
             return Ok("; `lbsim drill` tells how many survive accidents".to_owned());
         }
-        if let Some(text) = summary::fewest(&fewest(&fleet, group)?) {
+        let found = fewest(&fleet, group)?;
+        let enough = found.as_ref().ok().and_then(|found| found.enough.as_ref());
+        let too_few =
+            curve.steps.get(curve.kept).map(|step| step.point.scenario.configured_count());
+        if enough.zip(too_few).is_some_and(|(enough, too_few)| enough.count <= too_few) {
+            // The comparison asks for more than the objective of a drill does.
+            break;
+        }
+        if let Some(text) = summary::fewest(&found) {
             return Ok(format!("; {text}"));
         }
     }

@@ -127,7 +127,7 @@ fn memory_follows_the_size_of_a_file() {
     }
 }
 
-/// PowerShell writes UTF-16, and old comments are Latin-1.
+/// PowerShell writes UTF-16, and old comments and logs are Latin-1.
 #[test]
 fn files_have_other_encodings() {
     let room = Room::with(&[]);
@@ -140,6 +140,12 @@ fn files_have_other_encodings() {
     for file in ["wide.conf", "old.conf"] {
         has(&imported(&room, file).1, &["has 2 servers"]);
     }
+    let line = |second: u8| {
+        let start = format!("10.0.0.1 - - [25/Dec/2026:10:00:{second:02} +0000] \"GET /caf");
+        [start.as_bytes(), b"\xe9 HTTP/1.1\" 200 5 \"-\" \"curl\"\n"].concat()
+    };
+    write("old.log", &(0..20).flat_map(line).collect::<Vec<u8>>());
+    has(&imported(&room, "old.log").1, &["20 requests"]);
     write("wide.toml", &wide(&format!("{FLEET}arrivals.poisson.rate = '50%'")));
     has(&room.prints("check wide.toml"), &["4 servers"]);
 }

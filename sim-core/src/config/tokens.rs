@@ -9,7 +9,7 @@ use crate::policy::view::sets::ZoneRule;
 
 settings! {
     /// A server of a language model, such as vLLM. It reads one prompt at a time, as far as it does not remember it, and
-    /// meanwhile writes little. Then all requests in service get a token in each step. `capacity` is the most requests in
+    /// meanwhile writes nothing, unless it reads in chunks. Then all requests in service get a token in each step. `capacity` is the most requests in
     /// service (vLLM: max_num_seqs), and memory.size how many tokens fit into the GPU.
     #[derive(Copy)]
     pub struct TokensConfig {
@@ -19,6 +19,9 @@ settings! {
         "step" => step_ns: f64 = 15.5e6, POSITIVE_TIME, "required";
         /// What a step takes longer for each thousand tokens that its requests have in memory. Shorter: long prompts cost less.
         "context" => context_ns: f64 = 40e3, TIME;
+        /// Answers get a token whenever so many prompt tokens have been read, as with vLLM's max_num_batched_tokens. Lower: shorter gaps
+        /// between tokens, and later first ones.
+        "chunk" => chunk: Option<u32> = None, Or("whole", count(1..).of("tokens"));
         "offload" => offload: Option<Offload> = None, optional(Table);
     }
 

@@ -16,6 +16,8 @@ pub struct Preset {
     pub settings: Vec<Setting>,
     /// Settings outside the policy that the system has as well.
     pub beside: &'static str,
+    /// It is no policy of the [`System`] whose name it begins with.
+    is_alone: bool,
 }
 
 /// What a real system does besides the selection of a server.
@@ -132,9 +134,9 @@ impl Setting {
 
 impl Preset {
     fn new((name, mut settings): (&'static str, Vec<Setting>)) -> Self {
-        let [system, policy, beside] =
-            ["system", "policy", "beside"].map(|key| take(&mut settings, key));
-        Self { name, system, policy, settings, beside }
+        let [system, policy, beside, alone] =
+            ["system", "policy", "beside", "alone"].map(|key| take(&mut settings, key));
+        Self { name, system, policy, settings, beside, is_alone: alone == "true" }
     }
 
     pub fn named(name: &str) -> Option<&'static Self> {
@@ -165,6 +167,9 @@ impl System {
 
     /// The system with this name, or with a policy of this name.
     pub fn of(policy: &str) -> Option<&'static Self> {
+        if Preset::named(policy).is_some_and(|preset| preset.is_alone) {
+            return None;
+        }
         SYSTEMS.iter().find(|system| {
             let rest = policy.strip_prefix(system.name);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use lbsim_import::trace::SkippedLines;
+use sim_core::base::time::seconds;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::report::{Point, Results};
 use toml::Value;
@@ -41,9 +42,22 @@ pub fn text(results: &Results, skipped: &[SkippedLines]) -> String {
         }
     }
     lines.extend(end_of_trace(&points[0]));
+    lines.extend(young_chats(scenario));
     let skipped = skipped.iter().filter(|trace| trace.is_news());
     lines.extend(skipped.map(|trace| format!("trace {trace}\n")));
     lines.concat()
+}
+
+/// Chats begin empty, and their prompts are as long as usual only after the time that two of them last.
+fn young_chats(scenario: &Scenario) -> Option<String> {
+    let requests = scenario.workload.sessions.filter(|sessions| sessions.history)?.requests?;
+    let lasts_s = scenario.session_count() * requests / scenario.arrivals_per_s();
+    (seconds(scenario.warmup_ns) < 2.0 * lasts_s).then(|| {
+        format!(
+            "these figures are too good: chats begin empty, and one lasts {lasts_s:.0} s. Set warmup = \"{:.0}s\", and a duration beyond it\n",
+            (2.0 * lasts_s).ceil()
+        )
+    })
 }
 
 /// The values of `keys` that hold under a policy.

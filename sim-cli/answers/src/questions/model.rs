@@ -72,7 +72,13 @@ impl Model {
         // Models that also see have their language model below.
         let text = root.get("text_config").unwrap_or(root);
         let number = |key: &str| text[key].as_f64().filter(|number| *number > 0.0);
-        let needed = |key: &str| number(key).ok_or(format!("has no `{key}`"));
+        let needed = |key: &str| match &text[key] {
+            Value::Null => Err(format!("has no `{key}`")),
+            value => {
+                number(key).ok_or(format!("has {value} as `{key}`, which is no number above 0"))
+            }
+        };
+        let or = |key: &str, usual| if text[key].is_null() { Ok(usual) } else { needed(key) };
         let measure = "lbsim cannot work that out; write what you have measured: prefill=...,step=...,memory=...";
         if ["num_local_experts", "num_experts", "n_routed_experts"].map(number) != [None; 3] {
             return Err(format!("is a mixture of experts: {measure}"));
@@ -86,8 +92,8 @@ impl Model {
         }
         let (layers, width) = (needed("num_hidden_layers")?, needed("hidden_size")?);
         let heads = needed("num_attention_heads")?;
-        let kv_heads = number("num_key_value_heads").unwrap_or(heads);
-        let head = number("head_dim").unwrap_or(width / heads);
+        let kv_heads = or("num_key_value_heads", heads)?;
+        let head = or("head_dim", width / heads)?;
         let layer = width * (2.0 * head * (heads + kv_heads) + 3.0 * needed("intermediate_size")?);
         let tables = if text["tie_word_embeddings"] == true { 1.0 } else { 2.0 };
         let words = tables * width * needed("vocab_size")?;
@@ -141,6 +147,7 @@ mod tests {
             (&with(r#""num_experts": 8"#), "8 h100", "mixture of experts"),
             (&with(r#""sliding_window": 4096"#), "8 h100", "each token"),
             ("{}", "h100", "num_hidden_layers"),
+            (&with(r#""head_dim": "128""#), "8 h100", "no number above 0"),
         ] {
             assert!(estimate(config, gpus).expect_err(problem).contains(problem), "{problem}");
         }

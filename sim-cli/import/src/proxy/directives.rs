@@ -134,7 +134,8 @@ impl Directives {
         for (number, Directive { line, text }) in directives.iter().enumerate() {
             let (key, value) = text.split_once(' ').unwrap_or((text, ""));
             let is_within = |outer: &str, text: &str| {
-                text.strip_prefix(outer).is_some_and(|inner| inner.starts_with('.'))
+                !outer.is_empty()
+                    && text.strip_prefix(outer).is_some_and(|inner| inner.starts_with('.'))
             };
             let is_table =
                 directives.get(number + 1).is_some_and(|next| is_within(key, &next.text));

@@ -130,6 +130,9 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
             all.push(Directive { line, text: words.join(" ") });
         }
         _ => {
+            if words[0] == "bind" && words.iter().any(|word| word == "maxconn") {
+                all.push(Directive { line, text: "bind maxconn".to_owned() });
+            }
             let global = if kind == "global" { "global " } else { "" };
             all.push(Directive { line, text: global.to_owned() + &words.join(" ") });
         }

@@ -251,8 +251,7 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
 fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
     let is_hook = |one: &Directive| rest(&one.text, "pod.containers.lifecycle.pre_stop").is_some();
     let hook: Vec<&Directive> = directives.iter().filter(|one| is_hook(one)).collect();
-    let words = hook.iter().flat_map(|one| one.text.split([' ', '.', ';', '&']));
-    let slept_s = words.skip_while(|word| *word != "sleep").find_map(|word| word.parse().ok());
+    let slept_s = slept_s(&hook);
     let most_s = numbers(directives, "pod.termination_grace_period_seconds").next();
     let serves_s = slept_s.map(|slept_s: u32| slept_s.min(most_s.unwrap_or(GRACE_S)));
     if serves_s.is_some() || hook.is_empty() {
@@ -272,6 +271,23 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
         directives.retain(|one| !is_probe(one));
         directives.push(Directive { line, text: "livenessProbe without a request".to_owned() });
     }
+}
+
+/// How long a hook sleeps before it tells the program to stop, or waits for something; `None`: not at all, or nobody knows.
+fn slept_s(hook: &[&Directive]) -> Option<u32> {
+    const ENDS: [&str; 8] = ["kill", "pkill", "killall", "quit", "stop", "while", "until", "for"];
+    let words = hook.iter().filter_map(|one| one.text.split_once(' ')).flat_map(|(key, value)| {
+        let action = key.ends_with("sleep.seconds").then_some("sleep");
+        action.into_iter().chain(value.split([' ', '\n', ';', '&', '"', '\'']))
+    });
+    let words = words.filter(|word| !word.is_empty()).filter_map(|word| word.rsplit('/').next());
+    let words: Vec<&str> = words.take_while(|word| !ENDS.contains(word)).collect();
+    let seconds = |time: &str| {
+        let (number, unit_s) = time.strip_suffix('m').map_or((time, 1.0), |number| (number, 60.0));
+        Some(unit_s * number.trim_end_matches('s').parse::<f64>().ok()?)
+    };
+    let sleeps = words.windows(2).filter(|pair| pair[0] == "sleep").map(|pair| seconds(pair[1]));
+    Some(sleeps.reduce(|sum, more| Some(sum? + more?))??.round() as u32)
 }
 
 /// Of an HPA: what only several keys say together. Its target is a share of the CPU that a container requests, and slots are all
@@ -310,7 +326,8 @@ fn read_autoscaler(
             if requested.is_some() { "as a share of the CPU limit" } else { "without a CPU limit" };
         say(target, format!("averageUtilization {of} {share}"));
     }
-    for policy in hpa.items("spec.behavior.scale_up.policies") {
+    let grows = hpa.text_of("spec.behavior.scale_up.select_policy") != "Disabled";
+    for policy in hpa.items("spec.behavior.scale_up.policies").into_iter().filter(|_| grows) {
         say(
             policy,
             format!(

@@ -156,11 +156,12 @@ impl Reader {
             if self.text.starts_with(b"#Fields:") {
                 self.log.rename(&String::from_utf8_lossy(&self.text));
             }
-            let line = str::from_utf8(&self.text).map_err(|_| "is not UTF-8".to_owned());
+            // Paths and names of clients may be in Latin-1, or anything.
+            let line = String::from_utf8_lossy(&self.text);
             let parsed = if self.text.len() > LINE_MAX {
                 Err("is longer than 1 MiB".to_owned())
             } else {
-                line.and_then(|line| self.log.parse(line.trim(), self.skipped.lines))
+                self.log.parse(line.trim(), self.skipped.lines)
             };
             match parsed.map(|entry| entry.as_ref().map(&mut read)) {
                 Ok(Some(found)) => return Ok(Some(found)),

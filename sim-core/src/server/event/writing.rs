@@ -2,7 +2,7 @@
 //!
 //! 1. Requests wait first in, first out. The first one enters when no prompt is being read, fewer than `capacity` are in
 //!    service, and it fits into memory beside what these need. An empty server takes any.
-//! 2. Its prompt is read, as far as it is not remembered. Meanwhile others get a token only after each [`CHUNK`].
+//! 2. Its prompt is read, as far as it is not remembered. Meanwhile others get a token only after each `chunk`.
 //! 3. Then each request in service gets a token in every step. A clock counts these tokens, so two events a request are enough.
 //! 4. Tokens that are written take memory. When it is full, what nobody needs is forgotten. If nothing is left, the newest
 //!    request goes back to the head of the queue; later its prompt is read again, and what it has written.
@@ -21,8 +21,6 @@ use crate::model::memory::{Memory, MemoryLimits};
 
 /// Rounding of the clock [tokens].
 const NEARLY: f64 = 1e-6;
-/// Prompt tokens that are read in one step at most: `max_num_batched_tokens` of vLLM on large GPUs.
-const CHUNK: f64 = 8192.0;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writing {
@@ -101,9 +99,9 @@ impl Writing {
 
     /// How long it takes to read so many tokens, with the steps in between [ns].
     fn begin_to_read(&mut self, tokens: &TokensSetup, missing: f64, loading_ns: f64) -> f64 {
-        let read = self.read + missing;
-        let steps = if self.answers.is_empty() { 0.0 } else { (read / CHUNK).floor() };
-        (self.read, self.clock) = (read % CHUNK, self.clock + steps);
+        let (read, chunk) = (self.read + missing, tokens.chunk.map_or(f64::INFINITY, f64::from));
+        let steps = if self.answers.is_empty() { 0.0 } else { (read / chunk).floor() };
+        (self.read, self.clock) = (read % chunk, self.clock + steps);
         self.slowness * (missing * tokens.prefill_ns + loading_ns) + steps * self.step_ns(tokens)
     }
 
