@@ -136,7 +136,7 @@ fn command(line: &str, system: &System, program: Option<&Path>) -> Command {
 /// `HAProxy 2.6.12`, as the program says it.
 pub fn version(system: &System, program: Option<&Path>) -> Result<String, String> {
     let told = command(system.version, system, program).output();
-    let told = told.map_err(|error| missing(system, &error))?;
+    let told = told.map_err(|error| missing(system, program, &error))?;
     let told = String::from_utf8_lossy(&[told.stdout, told.stderr].concat()).into_owned();
     let is_version =
         |word: &&str| word.contains('.') && word.contains(|c: char| c.is_ascii_digit());
@@ -160,18 +160,22 @@ fn start<'a>(
     run.current_dir(folder).stdout(writer.try_clone().map_err(failed)?).stderr(writer);
     // Caddy would tidy up the certificates of the one that is in use.
     run.env("XDG_DATA_HOME", folder).env("XDG_CONFIG_HOME", folder);
-    let child = run.spawn().map_err(|error| missing(system, &error))?;
+    let child = run.spawn().map_err(|error| missing(system, path, &error))?;
     let (sender, log) = mpsc::channel();
     let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
     thread::spawn(move || lines.try_for_each(|line| sender.send((Instant::now(), line))));
     Ok(Running { system, trial, child, log, copied })
 }
 
-fn missing(system: &System, error: &io::Error) -> String {
-    if error.kind() == ErrorKind::NotFound {
-        format!("no {} was found here: --program PATH names one", system.title)
-    } else {
-        format!("{} does not start: {error}", system.name)
+fn missing(system: &System, program: Option<&Path>, error: &io::Error) -> String {
+    match program {
+        None if error.kind() == ErrorKind::NotFound => {
+            format!("no {} was found here: --program PATH names one", system.title)
+        }
+        _ => format!(
+            "{} does not start: {error}",
+            program.unwrap_or(Path::new(system.name)).display()
+        ),
     }
 }
 
@@ -214,11 +218,15 @@ fn problem(running: &mut Running<'_>) -> String {
     let Running { system, copied, .. } = running;
     let name = format!("{}:", system.file);
     let line = |text: &str| {
-        let (_, rest) = text.split_once(&name)?;
+        let (before, rest) = text.split_once(&name)?;
         let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
         let number = rest[..digits].parse::<usize>().ok()?;
         let own = copied.lines.get(number.checked_sub(1)?).filter(|line| **line > 0)?;
-        Some(format!("line {own}: {}", rest[digits..].trim_matches([']', ' ', ':'])))
+        let after = rest[digits..].trim_matches([']', ' ', ':']);
+        // NGINX says the reason first, after the time and its process.
+        let before = before.split_once(": ").map_or(before, |(_, rest)| rest);
+        let before = before.rsplit_once(" in ").map_or(before, |(reason, _)| reason);
+        Some(format!("line {own}: {}", if after.is_empty() { before } else { after }))
     };
     let last = told.iter().rfind(|text| !text.trim().is_empty()).cloned();
     let said = told.iter().find_map(|text| line(text)).or(last);

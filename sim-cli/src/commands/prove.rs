@@ -157,7 +157,7 @@ impl Configuration {
     ) -> Result<Vec<String>, Failure> {
         let (mut left_out, file) = (Vec::new(), File { text: &self.text, fleet: &self.fleet });
         let stop = Arc::new(AtomicBool::new(false));
-        let ended = signals::catch(&stop)?;
+        let ended = signals::catch_all(&stop)?;
         // All have as many runs, and about as many requests.
         let Case { simulated: Point { scenario, runs, .. }, .. } = &cases[0];
         let by_rate = most_per_s() / scenario.offered_per_s().unwrap_or(1.0);
@@ -370,7 +370,9 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
         });
     }
     let sentence = if cases[0].real.len() > 1 {
-        format!("{}: {}.", cases[0].accident.name, sentences.join(", and "))
+        let doubt = "\nThe simulation says otherwise (≠). Is the scenario that of this file? `lbsim import` writes one that is.";
+        let doubt = if differ > 0 { doubt } else { "" };
+        format!("{}: {}.{doubt}", cases[0].accident.name, sentences.join(", and "))
     } else {
         format!(
             "In {} of {} cases as many requests really fail as simulated.",

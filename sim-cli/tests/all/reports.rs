@@ -103,3 +103,19 @@ fn connections_and_kinds_of_requests_are_named() {
         &["export: 1 % of the load", "\n usual.latency_ms_p99 ", "export.latency_ms_p50 > 5000"],
     );
 }
+
+/// Reported of vLLM with eight engines: 117 and 108 requests wait at two of them, while others have free places.
+#[test]
+fn answers_that_end_together_make_requests_pile_up_at_one_engine() {
+    let text = "name = 'a'\nduration = '300s'\nwarmup = '60s'\ndrain = '0s'\nreplications = 1\npolicy = 'vllm_data_parallel'
+        workload = { arrivals.closed_loop = { clients = 512, think.constant.mean = '10ms' }, tokens = { prompt = 2000, output = 6000 } }
+        [[servers]]\ncount = 8\ncapacity = 64\nbacklog = 'unbounded'\nmemory.size = 400_000
+        tokens = { prefill = '20000/s', step = '15ms', context = '20us' }";
+    let room = Room::with(&[("a.toml", text)]);
+    room.prints("run a.toml --out out");
+    let series = std::fs::read_to_string(room.path("out/server_series.csv")).expect("a file");
+    let mut rows = series.lines().map(|row| row.split(','));
+    let column = rows.next().and_then(|mut names| names.position(|name| name == "waiting"));
+    let longest = rows.filter_map(|mut row| row.nth(column?)?.parse::<u32>().ok()).max();
+    assert!(longest > Some(100), "{longest:?}");
+}
