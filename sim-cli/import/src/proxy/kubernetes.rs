@@ -327,7 +327,7 @@ fn read_autoscaler(
         say(target, format!("averageUtilization {of} {share}"));
     }
     let grows = hpa.text_of("spec.behavior.scale_up.select_policy") != "Disabled";
-    for policy in hpa.items("spec.behavior.scale_up.policies").into_iter().filter(|_| grows) {
+    for policy in hpa.items("spec.behavior.scale_up.policies").filter(|_| grows) {
         say(
             policy,
             format!(
