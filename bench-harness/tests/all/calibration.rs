@@ -280,7 +280,9 @@ fn failures_are_those_of_real_proxies() {
         recorded(include_str!("../../data/calibration/failures.csv"), &metrics)
     {
         let found = metrics.into_iter().zip(found);
-        for (name, found) in found.filter(|(name, found)| rows[0][*name] != "?" && !found.is_nan())
+        // Not every real program tells all figures; lbsim must.
+        let is_told = |found: f64| REAL.is_none() || !found.is_nan();
+        for (name, found) in found.filter(|(name, found)| rows[0][*name] != "?" && is_told(*found))
         {
             let real = rows.iter().map(|row| row[name].parse().unwrap_or(0.0));
             let (low, high) = (real.clone().fold(f64::MAX, f64::min), real.fold(0.0, f64::max));
