@@ -12,10 +12,13 @@ use crate::metrics::{self, Metrics};
 use crate::proxy::{self, Configuration};
 use crate::trace::log::NamedField;
 use crate::trace::reader::{Source, decompressed};
-use crate::{Imported, Requests, Slots, groups, servers};
+use crate::{Imported, Rate, Requests, Slots, servers};
 
 /// Longest file that may be a configuration [bytes].
 const CONFIGURATION_MAX: u64 = 1 << 24;
+
+const HAS_RATE: &str = "--rate: the files say how many requests come; for more of them: `lbsim compare fleet.toml --traffic 2x`";
+const LACKS_RATE: &str = "--slots: how busy servers are says nothing without their requests; import a log too, or add --rate 1200/s";
 
 pub struct Input {
     /// For people.
@@ -28,6 +31,8 @@ pub struct Known {
     /// Where logs have parts of a request, if that is not found.
     pub fields: Vec<NamedField>,
     pub slots: Option<Slots>,
+    /// Where no file says it.
+    pub rate: Option<Rate>,
     /// The one that is meant, where files have several.
     pub backend: Option<String>,
     /// Largest share of lines in a log that may be no requests.
@@ -146,11 +151,11 @@ impl Files {
             return Err(format!("--backend {name}: {file} has {}", listed(&names)));
         }
         let has_logs = !logs.is_empty();
-        if let (Some(Slots::Busy(_)), false, None) = (known.slots, has_logs, &metrics) {
-            let help = "import a log too, or write how many requests a server works on at once: --slots 12";
-            return Err(format!(
-                "--slots: how busy servers are says nothing without their requests; {help}"
-            ));
+        let has_rate = has_logs || metrics.as_ref().is_some_and(|own| own.rate().is_some());
+        match (has_rate, known.rate, known.slots) {
+            (true, Some(_), _) => return Err(HAS_RATE.to_owned()),
+            (false, None, Some(Slots::Busy(_))) => return Err(LACKS_RATE.to_owned()),
+            _ => {}
         }
         let logs = has_logs.then(|| Logs::read(logs, known, fleets)).transpose()?;
         let mut in_front = None;
@@ -173,11 +178,16 @@ impl Files {
         if let Some(Slots::Number(slots)) = known.slots {
             imported.set_slots(slots);
         }
+        let target = at(&imported.settings, "servers.0.autoscale.target");
+        let target = target.and_then(|target| target.as_str()?.parse().ok());
         if let Some(metrics) = metrics {
-            let scaled = groups(&mut imported.settings).next();
-            let target =
-                scaled.and_then(|group| at(group, "autoscale.target")?.as_str()?.parse().ok());
-            imported.add_logs(metrics.imported(servers(&imported.settings), known.slots, target));
+            imported.add_logs(metrics.imported(servers(&imported.settings), known, target));
+        }
+        if let Some(rate) = known.rate {
+            imported.set_rate(rate);
+        }
+        if let Some(rate) = imported.rate_without_work().filter(|_| !has_logs) {
+            imported.fit(rate, known.slots, target);
         }
         if let Some(logs) = logs {
             let mut fleet = logs.fleet(imported.slots().map(Slots::Number).or(known.slots))?;

@@ -4,6 +4,7 @@
 
 pub mod trace; // recorded requests
 mod files; // all files of a fleet together
+mod load; // what people know of it
 mod metrics; // figures of many requests
 pub mod proxy; // configurations of load balancers
 mod logs; // requests out of logs
@@ -13,6 +14,7 @@ mod fleet; // a scenario of what the logs show
 
 pub use files::{Files, Input, Known};
 pub use fleet::{REQUESTS_HEADER, Requests};
+pub use load::Rate;
 pub use metrics::{programs, queries, script};
 pub use trace::log::NamedField;
 
@@ -53,6 +55,11 @@ const HOW_SELECTED: &str =
 /// Requests that a server works on at once: each one has a slot.
 const CAPACITY: &str = "servers.N.capacity";
 const COUNT: &str = "servers.N.count";
+const RATE: &str = "workload.arrivals.poisson.rate";
+/// What a server works on a request, where no file says it.
+const SERVICE: &str = "servers.N.service.exponential.mean";
+/// How busy servers are taken to be where nobody says it.
+const BUSY: f64 = 0.6;
 /// How many load balancers there are.
 const NODES: &str = "nodes.count";
 
@@ -83,14 +90,17 @@ pub struct Imported {
     pub guessed: Vec<(&'static str, String)>,
 }
 
-/// All servers. `count` may be a table with those of each zone.
 fn servers(settings: &Table) -> i64 {
     let groups = settings.get("servers").and_then(Value::as_array).into_iter().flatten();
-    let count = |group: &Value| match group.get("count") {
+    groups.filter_map(Value::as_table).map(servers_of).sum()
+}
+
+/// `count` may be a table with those of each zone.
+fn servers_of(group: &Table) -> i64 {
+    match group.get("count") {
         Some(Value::Table(zones)) => zones.values().filter_map(Value::as_integer).sum(),
         count => count.and_then(Value::as_integer).unwrap_or(1),
-    };
-    groups.map(count).sum()
+    }
 }
 
 const fn is_of_name(c: char) -> bool {

@@ -11,7 +11,9 @@ use sim_core::document::units::parse_duration;
 use toml::Table;
 
 use crate::trace::log::{field_text, split, unit};
-use crate::{CAPACITY, ELSE_BUSY, HOW_BUSY, Imported, SLOTS_LEAST, Slots, is_usual, whole};
+use crate::{
+    BUSY, CAPACITY, ELSE_BUSY, HOW_BUSY, Imported, Known, Rate, SLOTS_LEAST, Slots, is_usual, whole,
+};
 
 const PROGRAMS: &str = include_str!("metrics.txt");
 /// Words for a rate and for a mean time in reports of load tests: wrk, hey, ab, Vegeta, k6, Locust.
@@ -20,8 +22,6 @@ const MEANS: &str = "average|latency|mean|avg|average response time|time per req
 /// Texts that only such reports have.
 const REPORTS: &str =
     "Requests/sec:|Requests per second:|Latencies  |http_req_duration.|Median Response Time";
-/// How busy servers are taken to be where nobody says it.
-const BUSY: f64 = 0.6;
 /// Percentiles of a log-normal distribution, and the highest that each can be, as a multiple of its mean.
 const LOGNORMAL: [(u32, f64); 3] = [(99, 14.9), (95, 3.86), (90, 2.27)];
 
@@ -249,7 +249,7 @@ impl Metrics {
     }
 
     /// Requests a second: now, and the most.
-    fn rate(&self) -> Option<(f64, f64)> {
+    pub fn rate(&self) -> Option<(f64, f64)> {
         let (_, &last) = self.rates.last_key_value()?;
         Some((last, self.rates.values().copied().fold(self.peak, f64::max)))
     }
@@ -316,7 +316,7 @@ impl Metrics {
     }
 
     /// What these figures say of a fleet with so many servers. `target`: how busy an autoscaler keeps them.
-    pub fn imported(&self, servers: i64, known: Option<Slots>, target: Option<Slots>) -> Imported {
+    pub fn imported(&self, servers: i64, known: &Known, target: Option<Slots>) -> Imported {
         let (mut settings, mut found, mut open) = (Table::new(), Vec::new(), self.open.clone());
         let mut guessed = Vec::new();
         let mut server = Table::from_iter([("count".to_owned(), servers.into())]);
@@ -354,10 +354,11 @@ impl Metrics {
             let highest = highest.unwrap_or_default();
             found.push(format!("response times: mean {}{highest}", rounded(mean_ns)));
         }
-        if let (Some((rate, _)), Some((_, mean_ns))) = (self.rate(), times) {
+        let rate = self.rate().map(|(rate, _)| Rate(rate)).or(known.rate);
+        if let (Some(Rate(rate)), Some((_, mean_ns))) = (rate, times) {
             let inside = rate * mean_ns / 1e9 / servers as f64;
             let busy = self.busy.iter().sum::<f64>() / self.busy.len() as f64;
-            let stated = known.or((busy > 0.0).then_some(Slots::Busy(busy)));
+            let stated = known.slots.or((busy > 0.0).then_some(Slots::Busy(busy)));
             let (slots, speed) = match stated.or(target).unwrap_or(Slots::Busy(BUSY)) {
                 Slots::Number(slots) => (slots, 1.0),
                 Slots::Busy(busy) => {

@@ -248,7 +248,9 @@ fn files_say_together_what_is_stated() {
         let added = added.collect::<Result<Vec<()>, _>>();
         let slots = take(&mut expected, "slots");
         let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("slots"));
-        let known = Known { slots, bad_lines_max: 0.01, ..Known::default() };
+        let rate = take(&mut expected, "rate");
+        let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
+        let known = Known { slots, rate, bad_lines_max: 0.01, ..Known::default() };
         let found = added.and_then(|_| files.import(&known, &mut |_| Ok("a.csv".to_owned())));
         assert_says(found, &expected);
     }

@@ -194,8 +194,10 @@ fn opened(args: &DrillArgs) -> Result<(Given, Source), String> {
     let known = args.reading.known();
     match &args.files[..] {
         [file] if is_scenario(file) => {
-            if known.slots.is_some() || known.backend.is_some() || !known.fields.is_empty() {
-                let problem = "--slots, --backend and --field are for logs and configurations";
+            let has_load = known.slots.is_some() || known.rate.is_some();
+            if has_load || known.backend.is_some() || !known.fields.is_empty() {
+                let problem =
+                    "--slots, --rate, --backend and --field are for logs and configurations";
                 return Err(format!("{problem}: in a scenario, --set replaces a value"));
             }
             Ok((Given::find(file, &[SCENARIOS, SWEEPS])?, Source::default()))

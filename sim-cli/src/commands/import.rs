@@ -10,7 +10,7 @@ use bench_harness::files::{check_replaceable, write_whole};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_answers::output::Failure;
 use lbsim_import::trace::Source;
-use lbsim_import::{Files, Input, Known, NamedField, REQUESTS_HEADER, Requests, Slots};
+use lbsim_import::{Files, Input, Known, NamedField, REQUESTS_HEADER, Rate, Requests, Slots};
 
 use crate::terminal::{print, say};
 
@@ -42,6 +42,9 @@ pub struct Reading {
     /// Requests that a server works on at once, such as its threads or workers; or how busy servers are: 55%
     #[arg(long, value_name = "N")]
     slots: Option<Slots>,
+    /// Requests of all clients together, where there is no log: 1200/s
+    #[arg(long, value_name = "RATE")]
+    rate: Option<Rate>,
     /// Largest share of lines that may be bad; they are counted, named and left out
     #[arg(long, value_name = "SHARE", default_value = "0.01", value_parser = parse_share)]
     bad_lines_max: f64,
@@ -50,7 +53,13 @@ pub struct Reading {
 impl Reading {
     pub fn known(&self) -> Known {
         let (fields, backend) = (self.fields.clone(), self.backend.clone());
-        Known { fields, slots: self.slots, bad_lines_max: self.bad_lines_max, backend }
+        Known {
+            fields,
+            slots: self.slots,
+            rate: self.rate,
+            bad_lines_max: self.bad_lines_max,
+            backend,
+        }
     }
 }
 

@@ -10,7 +10,10 @@ use toml::{Table, Value};
 use super::directives::{Directives, Effect, apply};
 use super::notes::Notes;
 use super::{Fleet, Server};
-use crate::{CAPACITY, COUNT, HOW_BUSY, HOW_SELECTED, Imported, NODES, is_of_name, usable_name};
+use crate::{
+    CAPACITY, COUNT, HOW_BUSY, HOW_SELECTED, Imported, NODES, RATE, SERVICE, is_of_name,
+    usable_name,
+};
 
 /// Keys that each server has for itself, or that follow from those.
 const OF_SERVERS: [&str; 4] = ["servers", "priorities", "capacity_gate", "on_no_server"];
@@ -30,11 +33,8 @@ const GUESSED: &str = "duration = '60s'\nworkload.arrivals.poisson.rate = '60%'"
 const GUESSED_OF_SERVERS: &str =
     "capacity = 16\nbacklog = 'unbounded'\nservice.exponential.mean = '50ms'";
 const GUESSES: [(&str, &str); 4] = [
-    ("workload.arrivals.poisson.rate", "How many requests come? Import a log too"),
-    (
-        "servers.N.service.exponential.mean",
-        "How long does a server work on a request? Import a log too",
-    ),
+    (RATE, "How many requests come? Import a log too, or `--rate 1200/s`"),
+    (SERVICE, "How long does a server work on a request? Import a log too"),
     (CAPACITY, HOW_BUSY),
     (
         NODES,
@@ -145,7 +145,7 @@ impl Fleet {
         if let Some(target) = at(&settings, "servers.0.autoscale.target").map(Value::to_string)
             && target.trim_matches(['"', '%']).parse().is_ok_and(|percent: u32| percent < 60)
         {
-            set(&mut settings, "workload.arrivals.poisson.rate", &target);
+            set(&mut settings, RATE, &target);
         }
         // What the first server says wins.
         let said = servers.iter().rev().flat_map(|(_, said)| said.iter().cloned());
