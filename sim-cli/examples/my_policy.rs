@@ -7,31 +7,43 @@ settings! {
     pub struct MemoryConfig {
         /// Servers drawn at random for each request. More: better with fresh views, herds with stale ones.
         "samples" => samples: u32 = 2, count(2..=100).of("servers");
+        /// How long a server comes last after an error. Longer: fewer errors, and fewer servers in use.
+        "avoid" => avoid_ns: Nanos = SECOND, TIME;
     }
 }
 
 impl Parameters for MemoryConfig {
-    fn build(&self, _: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        boxed(Memory { samples: self.samples, runner_up: None })
+    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let avoided_until_ns = vec![0; fleet.servers as usize];
+        boxed(Memory { config: self.clone(), runner_up: None, avoided_until_ns })
     }
 }
 
 #[derive(Debug)]
 struct Memory {
-    samples: u32,
+    config: MemoryConfig,
     runner_up: Option<u32>,
+    avoided_until_ns: Vec<Nanos>,
 }
 
 impl Policy for Memory {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let remembered = self.runner_up.filter(|&server| candidates.is_eligible(server, false));
-        let drawn = (0..self.samples).filter_map(|_| candidates.draw_eligible(false, stream));
+        let drawn =
+            (0..self.config.samples).filter_map(|_| candidates.draw_eligible(false, stream));
         let mut servers: Vec<u32> = drawn.chain(remembered).collect();
+        let is_avoided = |server: u32| candidates.at_ns() < self.avoided_until_ns[server as usize];
         // Equal loads stay in the order of the draws.
-        servers.sort_by_key(|&server| candidates.load(server));
+        servers.sort_by_key(|&server| (is_avoided(server), candidates.load(server)));
         let best = *servers.first()?;
         self.runner_up = servers.into_iter().find(|&server| server != best);
         Some(ServerId(best))
+    }
+
+    fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
+        if response.status == Some(Status::Failed) {
+            self.avoided_until_ns[server.index()] = response.at_ns + self.config.avoid_ns;
+        }
     }
 }
 

@@ -12,7 +12,8 @@ use super::{Browser, Process, SCENARIO, open};
 const DIGESTS: &str = "(async () => {
     const digests = [];
     const sample = asked => samples.find(({ name }) => name === asked).toml;
-    for (const toml of [TOML, sample('trace-functions'), sample('hiccup')]) {
+    const mine = `[policy.mine]\nlowest = 'ln(active + 2) * latency_ms ^ 0.7 / exp(age_ms / 90)'`;
+    for (const toml of [TOML + mine, sample('trace-functions'), sample('hiccup')]) {
         const film = await ask('/film', JSON.stringify({ toml }));
         const digest = await crypto.subtle.digest('SHA-256', await film.arrayBuffer());
         digests.push(`${film.status} ${new Uint8Array(digest).toHex()}`);

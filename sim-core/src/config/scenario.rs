@@ -438,7 +438,7 @@ impl Scenario {
                 let message = "uses what servers report with heartbeats, and they are off; \
                                help: leave out heartbeat = \"off\"";
                 let is_told = self.heartbeat.is_on || needs.poll_ns.is_some();
-                let hears = is_told || needs.notes != Some(Notice::Heartbeats);
+                let hears = is_told || !(needs.heartbeats || needs.notes == Some(Notice::Heartbeats));
                 checker.check(hears, "", &["heartbeat"], message);
                 policy.clone().keys(&mut Keys::Check(checker));
                 policy.check(checker);

@@ -22,6 +22,7 @@ mod join_idle_queue;
 mod prequal;
 mod c3;
 mod peak_ewma;
+mod expression; // written in the scenario
 
 mod members; // the servers by position
 mod weights; // configured or reported

@@ -106,9 +106,9 @@ enum Order {
 /// Which one of several servers with the least key is selected.
 #[derive(Clone, Copy, Debug)]
 pub enum Winner {
-    /// That with the lowest id.
+    /// That with the lowest number of a change, then the lowest id. For keys that are mostly different.
     First,
-    /// That whose key has the lowest number of a change, then the first.
+    /// The same for few different keys.
     Oldest,
     Random,
 }
@@ -139,7 +139,7 @@ impl Ranking {
             let entry = is_eligible.then(|| rank(server, state));
             match order {
                 Order::First(tournament) => {
-                    tournament.set(server, entry.map(|(key, _)| (key, 0.0)))
+                    tournament.set(server, entry.map(|(key, change)| (key, change as f64)))
                 }
                 Order::Oldest(queues) => queues.set(server, entry),
                 Order::Random(ties) => ties.set(server, entry.map(|(key, _)| key)),

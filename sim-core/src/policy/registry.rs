@@ -15,6 +15,8 @@ pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, Setting, System
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
+    /// It cannot do without what heartbeats tell.
+    pub heartbeats: bool,
     /// Load signals that servers send by themselves.
     pub notes: Option<Notice>,
     /// Where there are no heartbeats, load balancers ask for the same signals so often [ns].
@@ -167,6 +169,7 @@ registry! {
     cache_aware::CacheAwareConfig as CacheAware, "smg's and sglang's: the server that had the beginning of the prompt first, unless the load is too uneven.";
     score::ScoreConfig as Score, "The best sum of weighted values: what the server remembers, its queue, own requests and others.";
     pick_first::PickFirstConfig as PickFirst, "gRPC's default: one server for all requests, another one when it fails.";
+    expression::ExpressionConfig as Expression, "Your own: the lowest value of an expression over what is known of a server.";
 }
 
 impl PolicyConfig {

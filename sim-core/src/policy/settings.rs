@@ -93,7 +93,8 @@ fn tables(
     }
     section.allow(names(custom));
     let entries = item.node.entries();
-    let renamed = entries.iter().filter(|entry| entry.node.get(OF).is_some());
+    let renamed =
+        entries.iter().filter(|entry| entry.node.get(OF).is_some() || is_expression(entry, custom));
     section.allow(renamed.map(|entry| lasting(&entry.key)));
     section.close(reader);
     let mut policies = Vec::new();
@@ -108,6 +109,7 @@ fn tables(
         }
         let mut section = Section::open(reader, &inner);
         let of = section.read(reader, OF, |reader, item| word(reader, item, names(custom)));
+        let of = of.or_else(|| is_expression(entry, custom).then_some("expression"));
         let name = of.unwrap_or(&entry.key);
         if let Some(mut policy) = called(name, custom) {
             let variant = System::of(name).map(|system| variant(system, reader, &mut section));
@@ -126,6 +128,12 @@ fn tables(
         }
     }
     policies
+}
+
+/// A table of any name with the key `lowest`, however it is misspelt, needs no [`OF`].
+fn is_expression(entry: &Entry, custom: &[PolicyConfig]) -> bool {
+    let is_lowest = |inner: &Entry| nearest(&inner.key, &["lowest"]).is_some();
+    entry.node.entries().iter().any(is_lowest) && called(&entry.key, custom).is_none()
 }
 
 /// Reads which version and configuration of a system is meant.

@@ -6,8 +6,8 @@ use super::keyed::KeyedConfig;
 use super::nginx::NginxConfig;
 use super::prelude::*;
 use super::registry::{
-    LeastConnectionsConfig, LeastConnectionsInTurnsConfig, LeastTimeConfig, RingHashConfig,
-    SmoothWeightedRoundRobinConfig, TwoChoicesConfig,
+    ExpressionConfig, LeastConnectionsConfig, LeastConnectionsInTurnsConfig, LeastTimeConfig,
+    RingHashConfig, SmoothWeightedRoundRobinConfig, TwoChoicesConfig,
 };
 use super::two_choices::{DrawTies, LoadSignal};
 use super::view::barred::Reasons;
@@ -315,6 +315,7 @@ fn the_first_in_order_is_that_of_a_scan() {
         compare(&LeastConnectionsInTurnsConfig { nginx }, Some(&mut nginx_scan(false)));
         // Without a scan of their own: `Watch` checks that it misses no change.
         compare(&LeastTimeConfig { inflight: seed % 2 == 0, nginx }, None);
+        compare(&ExpressionConfig { capacity_gate: gate, ..ExpressionConfig::default() }, None);
         let overflow = [Overflow::Next, Overflow::Jump][seed / 2 % 2];
         let keyed = KeyedConfig { hash_balance_factor: Some(110), overflow, capacity_gate: gate };
         compare(&RingHashConfig { keyed, ..RingHashConfig::default() }, None);

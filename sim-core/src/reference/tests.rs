@@ -86,6 +86,8 @@ const POLICIES_CHANGED: &[&str] = &[
     "peak_ewma = { tau = '30ms', default_rtt = '5ms', failure_penalty = '50ms' }",
     "least_connections.ties = 'oldest'",
     "pick_first.shuffle = false",
+    "expression.lowest = '(load + 1) * latency_ms / weight - same_zone'",
+    "expression = { lowest = 'active + age_ms / 10', choices = 2 }",
 ];
 
 const SERVICES: &[&str] = &[
