@@ -224,10 +224,10 @@ impl<'a> Task<'a> {
 }
 
 /// Whether every attempt of every request has succeeded, or was on its way at the end of the run or of its load balancer.
-fn is_without_failures(result: &RunResult) -> bool {
+pub fn is_without_failures(result: &RunResult) -> bool {
     let servers = result.servers.iter();
-    let failed =
-        servers.map(|s| s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed);
+    let failed = servers
+        .map(|s| s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed + s.breakdowns);
     let nodes = result.nodes.iter();
     let unheard = nodes.map(|node| node.efforts.attempts_timed_out + node.answers_cut);
     // If no server has lost them, their load balancer has.
@@ -297,7 +297,7 @@ mod tests {
             };
             let changes = [(
                 "policy",
-                "{ mine = { of = 'haproxy_leastconn', outlier_ejection.consecutive_failures = 3, workload.retries = { max = 1, on = ['full'] } } }",
+                "{ mine = { of = 'haproxy_leastconn', health_checks.fast_interval = '1s', outlier_ejection.consecutive_failures = 3, workload.retries = { max = 1, on = ['full'] } } }",
             )];
             _ = simulated(&[], Some(&earlier));
             let (reused, outcome, details) = simulated(&changes, Some(&earlier));

@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use sim_core::config::{
-    Arrivals, ConfigError, CustomPolicy, Retries, Scenario, Source, TraceConfig, sort_by_place,
+    Arrivals, ConfigError, CustomPolicy, Fault, FaultKind, Retries, Scenario, Source, TraceConfig,
+    sort_by_place,
 };
 use sim_core::document::{Node, Overlay, Text, parse_file};
+use sim_core::model::distribution::DelayDistribution;
 use sim_core::report::columns::{METRICS, policy_labels};
 use sim_core::report::results::{Inputs, Place};
 
@@ -153,8 +155,12 @@ impl Plan {
     pub fn run_without_failures(&self, subject: &Subject, replication: u32) -> String {
         let mut scenario = subject.scenario.nameless(subject.policy);
         scenario.health.outlier_ejection = None;
+        let is_reachable = is_always_reachable(&scenario);
         if let Some(checks) = &mut scenario.health.health_checks {
             checks.end_ejections = true;
+            if is_reachable && checks.only_connect() {
+                (checks.fast_interval_ns, checks.down_interval_ns) = (None, None);
+            }
         }
         let Retries { attempt_timeout_ns, connect_timeout_ns, .. } =
             scenario.workload.attempts.retries;
@@ -193,6 +199,21 @@ impl Plan {
         let parts = [(POLICY, point.label.as_str())].into_iter().chain(axes);
         parts.map(|(key, text)| format!("{key} = {text}")).collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Whether every connection to a server is accepted, and in the same time.
+fn is_always_reachable(scenario: &Scenario) -> bool {
+    let Scenario { faults, chaos, network, .. } = scenario;
+    let delays = [&network.node_server, &network.server_node];
+    let stays = |fault: &Fault| {
+        use FaultKind::{FailFast, NodeCrash, Slow};
+        matches!(fault.kind, Slow { .. } | FailFast { .. } | NodeCrash { .. })
+    };
+    faults.iter().all(stays)
+        && chaos.is_none()
+        && !scenario.is_scaled()
+        && network.between_zones.is_none()
+        && delays.iter().all(|delay| matches!(delay, DelayDistribution::Constant { .. }))
 }
 
 /// The scenario of `inputs`; of a sweep its base.

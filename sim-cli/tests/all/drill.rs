@@ -200,7 +200,7 @@ fn the_three_sentences_are_true() {
     assert!(holds(run("old.toml", times, "--set duration=200s")), "{text}");
     assert!(!holds(run("old.toml", 1.15 * times, "--set duration=200s")), "{text}");
 
-    let [today, with] = [0, 1].map(|policy| &drill["fewest_servers"][policy]);
+    let with = &drill["fewest_servers"];
     let enough = number(&with["enough"]);
     says(&format!("{enough} of your 10 servers survive all that 10 survive today"));
     let fewer = |count: f64, more: &str| format!("--set servers.0.count={count} {more}");
@@ -209,8 +209,8 @@ fn the_three_sentences_are_true() {
     assert!(!holds(run("new.toml", 1.2, &fewer(enough - 3.0, dies))), "{text}");
     let mean_ms = run("new.toml", 1.0, &fewer(enough, "--set duration=28s"))[2];
     is_near(mean_ms, number(&with["latency_ms_mean"]), 0.02);
-    let compared = room.lbsim("compare old.toml --by servers.0.count=8,10").1;
-    has(&compared, &[&format!("; {} of your 10 servers survive all", today["enough"])]);
+    let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;
+    has(&compared, &[&format!("; {enough} of your 10 servers survive all")]);
 }
 
 /// They answer as the real ones: `cart` and `shop` have requests, and only the pods of `shop` end before they are told.

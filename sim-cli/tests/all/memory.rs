@@ -55,6 +55,10 @@ fn runs_take_what_was_estimated() {
     let judged = "[health_checks]\n[outlier_ejection]\n[trust]";
     let cases = [
         ("servers", scenario(1, 30_000, "100ms", CALM)),
+        (
+            "a crash",
+            scenario(1, 15_000, "100ms", &with("[[faults]]\nat = '50ms'\ncrash.servers = '0..1'")),
+        ),
         ("heap", scenario(20, 4_000, "150ms", &with("[policy.lowest_latency]"))),
         ("views", scenario(100, 3_000, "120ms", CALM)),
         ("overload", scenario(1, 15_000, "200ms", overload)),

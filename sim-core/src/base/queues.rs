@@ -1,101 +1,131 @@
 //! The item with the least key that has had it for longest, while single keys change.
 //!
-//! O(log keys) for a change, where few keys are different and an item mostly gets the highest rank so far.
+//! O(1) for a change, where an item mostly moves to the next key and gets the highest rank so far; otherwise O(keys).
 
 use super::tournament::ordered;
 
-/// Items in the order of key, rank and number: a linked list for each key.
+/// Items in the order of key, rank and number: a ring for each key, and a ring of their heads. Rings have no ends that need a branch.
 #[derive(Clone, Debug)]
 pub struct Queues {
-    /// Only those with members, the least key last.
-    queues: Vec<Queue>,
-    items: Vec<Item>,
+    /// The items, then the heads. The first head has no members: it stands between the highest key and the least one.
+    members: Vec<Member>,
+    items: u32,
+    /// Only those with members are in their ring.
+    heads: Vec<Head>,
+    unused: Vec<u32>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Queue {
-    key: u64,
-    first: u32,
-    last: u32,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Item {
-    /// As [`ordered`], or `OUT`.
-    key: u64,
+#[derive(Clone, Copy, Debug, Default)]
+struct Member {
     rank: u64,
     before: u32,
     after: u32,
+    /// 0: it has no key.
+    head: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Head {
+    /// As [`ordered`].
+    key: u64,
+    lower: u32,
+    higher: u32,
 }
 
 const OUT: u64 = u64::MAX;
-const NOBODY: u32 = u32::MAX;
 
 impl Queues {
     /// For the items `0..items`, all without a key.
     pub fn new(items: usize) -> Self {
-        let item = Item { key: OUT, rank: 0, before: NOBODY, after: NOBODY };
-        Self { queues: Vec::new(), items: vec![item; items] }
+        let (members, heads) =
+            (vec![Member::default(); items + 1], vec![Head { key: OUT, ..Head::default() }]);
+        Self { members, items: items as u32, heads, unused: Vec::new() }
     }
 
     /// Gives an item a key and a rank, or neither. Returns whether it had others.
+    #[inline]
     pub fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
         let (key, rank) = new.map_or((OUT, 0), |(key, rank)| (ordered(key), rank));
-        let old = self.items[item as usize];
-        if (old.key, old.rank) == (key, rank) {
+        let old = self.members[item as usize];
+        if (self.heads[old.head as usize].key, old.rank) == (key, rank) {
             return false;
         }
-        if old.key != OUT {
-            self.link(old.key, old.before, old.after);
+        let head = if key == OUT { 0 } else { self.head(key, old.head) };
+        if old.head != 0 {
+            self.link(old.before, old.after);
+            if old.before == old.after && old.head != head {
+                let Head { lower, higher, .. } = self.heads[old.head as usize];
+                self.link_heads(lower, higher);
+                self.unused.push(old.head);
+            }
         }
-        (self.items[item as usize].key, self.items[item as usize].rank) = (key, rank);
-        if key == OUT {
-            return true;
+        let (mut before, mut after) = (0, 0);
+        if head != 0 {
+            after = self.items + head;
+            before = self.members[after as usize].before;
+            // A head has the rank 0.
+            while let Member { rank: other, before: next, .. } = self.members[before as usize]
+                && other >= rank
+                && before < self.items
+                && (other, before) > (rank, item)
+            {
+                (before, after) = (next, before);
+            }
+            self.members[before as usize].after = item;
+            self.members[after as usize].before = item;
         }
-        let place = self.place(key);
-        if self.queues.get(place).is_none_or(|queue| queue.key != key) {
-            self.queues.insert(place, Queue { key, first: NOBODY, last: NOBODY });
-        }
-        let (mut before, mut after) = (self.queues[place].last, NOBODY);
-        while let Some(other) = self.items.get(before as usize)
-            && (other.rank, before) > (rank, item)
-        {
-            (before, after) = (other.before, before);
-        }
-        self.link_at(place, before, item);
-        self.link_at(place, item, after);
+        self.members[item as usize] = Member { rank, before, after, head };
         true
     }
 
     pub fn first(&self) -> Option<u32> {
-        self.queues.last().map(|queue| queue.first)
+        let least = self.heads[0].higher;
+        (least != 0).then(|| self.members[(self.items + least) as usize].after)
     }
 
-    fn place(&self, key: u64) -> usize {
-        self.queues.partition_point(|queue| queue.key > key)
-    }
-
-    /// Makes two items neighbours; nobody with nobody ends their queue.
-    fn link(&mut self, key: u64, before: u32, after: u32) {
-        let place = if before == NOBODY || after == NOBODY { self.place(key) } else { 0 };
-        if before == after {
-            self.queues.remove(place);
-        } else {
-            self.link_at(place, before, after);
-        }
-    }
-
-    /// `place`: of their queue, if one of them is nobody.
+    /// The head of a key, which is added if there is none. The search begins at `at`.
     #[inline]
-    fn link_at(&mut self, place: usize, before: u32, after: u32) {
-        match self.items.get_mut(before as usize) {
-            Some(item) => item.after = after,
-            None => self.queues[place].first = after,
+    fn head(&mut self, key: u64, mut at: u32) -> u32 {
+        let heads = &self.heads[..];
+        let Head { key: own, lower, higher } = heads[at as usize];
+        let next = std::hint::select_unpredictable(key < own, lower, higher);
+        if heads[next as usize].key == key {
+            return next;
         }
-        match self.items.get_mut(after as usize) {
-            Some(item) => item.before = before,
-            None => self.queues[place].last = before,
+        while heads[at as usize].key < key {
+            at = heads[at as usize].higher;
         }
+        while let Head { lower, .. } = heads[at as usize]
+            && lower != 0
+            && heads[lower as usize].key >= key
+        {
+            at = lower;
+        }
+        if heads[at as usize].key == key { at } else { self.add_head(key, at) }
+    }
+
+    fn add_head(&mut self, key: u64, higher: u32) -> u32 {
+        let head = self.unused.pop().unwrap_or_else(|| {
+            self.members.push(Member::default());
+            self.heads.push(Head::default());
+            self.heads.len() as u32 - 1
+        });
+        self.heads[head as usize].key = key;
+        self.link_heads(self.heads[higher as usize].lower, head);
+        self.link_heads(head, higher);
+        self.link(self.items + head, self.items + head);
+        head
+    }
+
+    #[inline]
+    fn link(&mut self, before: u32, after: u32) {
+        self.members[before as usize].after = after;
+        self.members[after as usize].before = before;
+    }
+
+    fn link_heads(&mut self, lower: u32, higher: u32) {
+        self.heads[lower as usize].higher = higher;
+        self.heads[higher as usize].lower = lower;
     }
 }
 

@@ -115,7 +115,7 @@ pub struct Response {
     pub server: u32,
     /// Different for all responses of a tick to one node: with it their order is total.
     pub attempt: u32,
-    /// That of the [`Dispatch`].
+    /// That of the [`Dispatch`]; see also [`Responses::push_served`].
     pub request: u64,
 }
 
@@ -267,7 +267,10 @@ pub struct ServiceTime {
     pub writing_ns: Nanos,
 }
 
-/// Service times by node and attempt.
+/// A response carries a shorter service time itself [ns].
+const CARRIED_NS: Nanos = 1 << 31;
+
+/// Other service times, by node and attempt.
 #[derive(Debug)]
 pub struct ServiceTimes {
     mail: Mailbox<((u32, u32), ServiceTime)>,
@@ -400,18 +403,25 @@ impl Responses {
         self.answers.pending.iter()
     }
 
-    /// Records the service time of a good response, if needed. `name`: its node and attempt. `at_ns`: of its arrival.
+    /// The same for an attempt that was served. Its service time goes with it, if needed: mostly beside the slot of the request.
     #[inline(always)]
-    pub fn note_service(
+    pub fn push_served(
         &mut self,
         ticks: &Ticks,
-        name: (u32, u32),
-        at_ns: Nanos,
+        to: &Dispatch,
+        (at_ns, status): (Nanos, Status),
         time: ServiceTime,
     ) {
+        let mut request = to.request;
         if let Some(services) = &mut self.services {
-            services.mail.pending.push(ticks.tick_of(at_ns), (name, time));
+            if time.service_ns < CARRIED_NS && time.writing_ns == 0 {
+                request |= time.service_ns << 32;
+            } else {
+                std::hint::cold_path();
+                services.mail.pending.push(ticks.tick_of(at_ns), ((to.node, to.attempt), time));
+            }
         }
+        self.push(ticks, &Dispatch { request, ..*to }, at_ns, status);
     }
 
     pub fn push_note(&mut self, ticks: &Ticks, at_ns: Nanos, note: SignalMessage) {
@@ -421,9 +431,12 @@ impl Responses {
         }
     }
 
-    /// Of a response of the present tick, if it is recorded here.
-    pub fn service_time(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
-        self.services.as_ref()?.of(node, attempt)
+    /// Of a response of the present tick, if it carries it or it is recorded here.
+    pub fn service_time(&self, response: &Response) -> Option<ServiceTime> {
+        match response.request >> 32 {
+            0 => self.services.as_ref()?.of(response.node, response.attempt),
+            service_ns => Some(ServiceTime { service_ns, writing_ns: 0 }),
+        }
     }
 
     pub fn notes_to(&self, node: u32) -> &[SignalMessage] {

@@ -14,8 +14,10 @@ const PLACE_BYTES: f64 = 4.0;
 const POINT_BYTES: f64 = 28.0;
 /// A load balancer without its view.
 const NODE_BYTES: f64 = 6_000.0;
-/// A server with its streams and heartbeats, in both models.
+/// A server with its streams and heartbeats,
 const SERVER_BYTES: f64 = 770.0;
+/// and what each has besides if any of them has events.
+const EVENTS_BYTES: f64 = 800.0;
 /// What a load balancer knows of a server.
 const VIEW_BYTES: f64 = 24.0;
 /// What most policies remember of a server besides.
@@ -88,7 +90,9 @@ fn of_one_kind(scenario: &Scenario) -> MemoryEstimate {
         PolicyConfig::RingHash(ring) => POINT_BYTES * f64::from(ring.size(servers)),
         _ => 0.0,
     });
-    let rest = tables.fold(ENGINE_BYTES, f64::max) + nodes * NODE_BYTES + servers * SERVER_BYTES;
+    let has_events = scenario.policies.iter().any(|policy| scenario.needs_events(policy));
+    let server = SERVER_BYTES + if has_events { EVENTS_BYTES } else { 0.0 };
+    let rest = tables.fold(ENGINE_BYTES, f64::max) + nodes * NODE_BYTES + servers * server;
     MemoryEstimate {
         views_bytes: views as u64,
         queues_bytes: queues as u64,

@@ -183,7 +183,7 @@ impl Server {
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
     pub(super) fn serve(&mut self, shift: &mut Shift<'_>, dispatch: &Dispatch) {
-        let Dispatch { offset_ns, server, node, attempt, demand, .. } = *dispatch;
+        let Dispatch { offset_ns, server, node, demand, .. } = *dispatch;
         let at_ns = shift.start_ns + Nanos::from(offset_ns);
         if let Message::Check(delay_ns) = dispatch.message() {
             return self.check(shift, at_ns, dispatch, delay_ns);
@@ -195,11 +195,8 @@ impl Server {
         let delay_ns = setup.server_node.constant_ns();
         let delay_ns = delay_ns.unwrap_or_else(|| setup.to_node_ns(server, node, network));
         let answer_ns = done_ns + delay_ns;
-        shift.out.push(&setup.ticks, dispatch, answer_ns, status);
-        if status == Status::Ok {
-            let time = ServiceTime { service_ns: spent_ns, writing_ns: 0 };
-            shift.out.note_service(&setup.ticks, (node, attempt), answer_ns, time);
-        }
+        let time = ServiceTime { service_ns: spent_ns, writing_ns: 0 };
+        shift.out.push_served(&setup.ticks, dispatch, (answer_ns, status), time);
     }
 
     /// Answers a health check. One that is a request waits like a request, but takes no time.

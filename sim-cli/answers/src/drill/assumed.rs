@@ -1,9 +1,11 @@
 //! What a drill takes for granted because the file does not say it.
 
-use sim_core::config::{Accident, Arrivals, FaultKind, Scenario};
+use bench_harness::simulate::is_without_failures;
+use sim_core::config::{Accident, Arrivals, Fault, FaultKind, Scenario};
 use sim_core::policy::view::sets::ZoneRule;
 
 use super::fleet::Fleet;
+use super::judge::{Row, failed};
 use crate::output::number::{count, counted, rounded};
 
 /// A guess, and what else may be true: keys of the scenario with other values.
@@ -17,20 +19,39 @@ pub struct Guess {
     /// What is tried instead, in words, and its settings; `None`: nothing.
     pub otherwise: Option<(String, Vec<(&'static str, String)>)>,
     /// Whether it matters in an accident.
-    matters: fn(&Accident) -> bool,
+    matters: fn(&Row) -> bool,
 }
 
-const ALWAYS: fn(&Accident) -> bool = |_| true;
+/// As a share.
+const FAILED_MANY: f64 = 0.05;
+
+const ALWAYS: fn(&Row) -> bool = |_| true;
 
 impl Guess {
     /// The accident if it is otherwise.
-    pub fn otherwise(&self, accident: &Accident) -> Option<Accident> {
-        let (_, settings) = self.otherwise.as_ref().filter(|_| (self.matters)(accident))?;
-        let mut accident = accident.clone();
+    pub fn otherwise(&self, row: &Row) -> Option<Accident> {
+        let (_, settings) = self.otherwise.as_ref().filter(|_| (self.matters)(row))?;
+        let mut accident = row.accident.clone();
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
         accident.settings.extend(settings);
         Some(accident)
     }
+}
+
+/// A server that refuses or fails at once takes more requests where the round trip is shorter. That changes no mark where none
+/// fails, or where many do already.
+fn may_swallow_more(row: &Row) -> bool {
+    use FaultKind::{Crash, FailFast, Restart};
+    let is_quick = |fault: &Fault| {
+        matches!(
+            fault.kind,
+            Crash { silent: false, vanish: false, .. } | FailFast { .. } | Restart { .. }
+        )
+    };
+    let today = &row.points[0];
+    today.scenario.faults.iter().any(is_quick)
+        && !today.details().all(is_without_failures)
+        && failed(today) < FAILED_MANY
 }
 
 pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
@@ -77,7 +98,7 @@ pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
         let delay = "{ constant.mean = \"100us\" }".to_owned();
         let delays = ["network.node_server", "network.server_node"].map(|key| (key, delay.clone()));
         let otherwise = Some(("with 200 µs".to_owned(), delays.to_vec()));
-        add(text, "network", otherwise, |accident| !accident.faults.is_empty());
+        add(text, "network", otherwise, may_swallow_more);
     }
     let zones = |count: &dyn Fn(&str) -> u64| {
         let zones = nodes.by_zone.iter().map(|(zone, _)| format!("{zone:?} = {}", count(zone)));
@@ -106,8 +127,8 @@ pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
         let text = "who uses a load balancer that dies gets another one after";
         let settings = vec![("nodes.failover_delay", "\"100ms\"".to_owned())];
         let otherwise = Some(("after 100 ms".to_owned(), settings));
-        add(format!("{text} {after}"), "nodes.failover_delay", otherwise, |accident| {
-            accident.kinds().any(|kind| matches!(kind, FaultKind::NodeCrash { .. }))
+        add(format!("{text} {after}"), "nodes.failover_delay", otherwise, |row| {
+            row.accident.kinds().any(|kind| matches!(kind, FaultKind::NodeCrash { .. }))
         });
     }
     found

@@ -1,7 +1,7 @@
 //! The fewest servers that survive, with more traffic, all that today's fleet survives.
 //!
-//! Each accident needs some number of servers, and the fleet needs the highest. So all accidents are tried once with a number that is
-//! too low, those that it does not survive raise it, and then other seeds get their turn.
+//! Each accident needs some number of servers, and the fleet needs the highest. So the accident with the longest p99 sets a number,
+//! those that it does not survive raise it, and then other seeds get their turn.
 
 use sim_core::config::{Accident, Scenario};
 use sim_core::report::Point;
@@ -17,7 +17,7 @@ use crate::output::Failure;
 const GROWTH: f64 = 1.2;
 /// Servers that seem less busy probably work on fewer requests at once than the scenario says.
 const BUSY_LEAST: f64 = 0.25;
-/// Other seeds with which the number must survive all accidents, one after the other.
+/// Other seeds with which the number must survive, one after the other: all accidents, and then those that chance may decide.
 const SEEDS: u32 = 2;
 /// A number is found to this part of today's.
 const EXACT: u32 = 50;
@@ -159,38 +159,59 @@ fn counts(scenario: &Scenario, group: usize) -> Vec<u32> {
 impl Sizing<'_> {
     /// The place of the lowest count that survives, or their number; and what the one before it does not survive.
     fn least(&self, rows: &[Row]) -> Result<(usize, Option<(String, Point)>), Failure> {
+        let Search { objective, .. } = self.search;
         let (mut place, mut too_few, mut passed) = (0, None, 0);
-        let accidents: Vec<&Accident> = rows.iter().map(|row| &row.accident).collect();
+        let strain = |row: &&Row| objective.strain(&row.points[self.policy]);
+        let sound = rows.iter().filter(|row| !self.search.breaks(&row.points[self.policy]));
+        if let Some(row) = sound.max_by(|a, b| strain(a).total_cmp(&strain(b)))
+            && let Some((refuted, point)) =
+                self.highest_refuted(row, 0, self.counts.len() / 2, 1)?
+        {
+            (place, too_few) = (refuted + 1, point.map(|point| (row.accident.name.clone(), point)));
+        }
+        let mut open: Vec<&Row> = rows.iter().collect();
         for seed in 1.. {
+            if passed == SEEDS || place == self.counts.len() {
+                break;
+            }
+            let accidents: Vec<&Accident> = open.iter().map(|row| &row.accident).collect();
             let points = self.points(&accidents, self.counts[place], Some(seed), ONE)?;
-            let mut suspects: Vec<_> = rows.iter().zip(points).collect();
-            suspects.retain(|(row, point)| !self.survives(row, point.as_ref(), None));
+            let mut suspects: Vec<_> = open.drain(..).zip(points).collect();
+            let survives =
+                |(row, point): &(&Row, Option<Point>)| self.survives(row, point.as_ref(), None);
+            // One run with few requests says little.
+            let is_open = |own: &&(&Row, Option<Point>)| {
+                self.search.replications() > ONE
+                    || !survives(own)
+                    || own.1.as_ref().is_some_and(|point| objective.is_close(point))
+            };
+            open.extend(suspects.iter().filter(is_open).map(|(row, _)| *row));
+            suspects.retain(|own| !survives(own));
             // The worst one raises the number most, and then the others need no search.
             let harm = |(row, point): &(&Row, Option<Point>)| {
-                let harm = |point| self.search.objective.harm(point);
+                let harm = |point| objective.harm(point);
                 point.as_ref().map_or(1.0, harm) - harm(&row.points[self.policy])
             };
             suspects.sort_by(|a, b| harm(b).total_cmp(&harm(a)));
             let before = place;
             for (row, _) in suspects {
-                if let Some((refuted, point)) = self.highest_refuted(row, place, seed)? {
+                if let Some((refuted, point)) = self.highest_refuted(row, place, 0, seed)? {
                     place = refuted + 1;
                     too_few = point.map(|point| (row.accident.name.clone(), point));
                 }
             }
             passed = if place == before { passed + 1 } else { 0 };
-            if passed == SEEDS || place == self.counts.len() {
-                break;
-            }
         }
         Ok((place, too_few))
     }
 
-    /// From a place on, that of the highest count that does not survive an accident, and how it does.
+    /// From a place on, that of the highest count that does not survive an accident, and how it does. The first one that is tried
+    /// is `ahead` of that place.
     fn highest_refuted(
         &self,
         row: &Row,
         mut place: usize,
+        ahead: usize,
         seed: u64,
     ) -> Result<Option<(usize, Option<Point>)>, Failure> {
         let Self { search, counts, .. } = self;
@@ -205,7 +226,7 @@ impl Sizing<'_> {
         let is_fair =
             |more: &Point| hurts || !search.breaks(more) || search.objective.is_close(more);
         let mut enough = counts.partition_point(|count| !hurts || *count < own);
-        let (mut tried, mut step, mut found) = (place, 1, None);
+        let (mut tried, mut step, mut found) = (place + ahead, ahead.max(1), None);
         while place < enough {
             let point = with(counts[tried])?;
             if self.survives(row, point.as_ref(), None)

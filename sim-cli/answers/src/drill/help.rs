@@ -19,6 +19,8 @@ const PAIRS: usize = 4;
 const CHECKED: usize = 3;
 /// and those that are shown of them.
 const SHOWN: usize = 2;
+/// Accidents in which a change is tried at once, until one refutes it.
+const AT_ONCE: usize = 4;
 /// A change eases an accident that still hurts if it leaves less than this share of the harm.
 const EASES: f64 = 0.5;
 
@@ -29,11 +31,18 @@ const RUINS: f64 = 0.2;
 struct Tried {
     change: Change,
     harm: Vec<f64>,
-    /// The objective holds in all of them.
+    /// The objective holds in all in which a load balancer can help.
     holds: bool,
 }
 
+/// Simulates changes in the accidents that hurt, and leaves out those that ruin one.
+type Trial<'a> = dyn Fn(Vec<Change>) -> Result<Vec<Tried>, Failure> + 'a;
+
 impl Tried {
+    fn solves(&self) -> bool {
+        self.holds && self.change.repeats().is_none()
+    }
+
     /// In all of them.
     fn total(&self) -> f64 {
         self.change.doubt() * (FAILED_FEW + self.harm.iter().sum::<f64>())
@@ -76,6 +85,24 @@ fn by_total(a: &Tried, b: &Tried) -> Ordering {
     a.total().total_cmp(&b.total())
 }
 
+/// The changes that leave the least harm. `bounds`: in some of the accidents; who does more there is not tried in the others.
+fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, Failure> {
+    bounds.sort_by(by_total);
+    let (mut bounds, mut found) = (bounds.into_iter(), Vec::<Tried>::new());
+    loop {
+        let most = found.get(CHECKED - 1).map_or(f64::INFINITY, Tried::total);
+        let next = bounds.by_ref().take((CHECKED - found.len()).max(1));
+        let next: Vec<Change> =
+            next.filter(|own| own.total() < most).map(|own| own.change).collect();
+        if next.is_empty() {
+            return Ok(found);
+        }
+        found.extend(tried(next)?);
+        found.sort_by(by_total);
+        found.truncate(CHECKED);
+    }
+}
+
 /// Lines for one fleet do not mend what breaks in another one: the best line with each that undoes clearly more of the harm.
 fn in_all_fleets(found: &[Tried], today: &Tried) -> Option<Tried> {
     let with_another = |tried: &Tried| {
@@ -87,20 +114,52 @@ fn in_all_fleets(found: &[Tried], today: &Tried) -> Option<Tried> {
 }
 
 impl Search<'_> {
-    /// How much harm is left with each change, by one run of each accident.
-    fn tried(&self, accidents: &[Accident], changes: Vec<Change>) -> Result<Vec<Tried>, Failure> {
+    /// How much harm is left with each change, by one run of each accident. Where a point is given, it stands for all changes.
+    fn tried(
+        &self,
+        accidents: &[(&Accident, Option<&Point>)],
+        changes: Vec<Change>,
+    ) -> Result<Vec<Tried>, Failure> {
         // Options of one policy are none of another.
         let is_possible = |change: &Change| {
             self.fleet.scenario(&Accident::calm(SECOND), std::slice::from_ref(change)).is_ok()
         };
         let changes: Vec<Change> = changes.into_iter().filter(is_possible).collect();
-        let points = self.points(accidents, &changes, ONE)?;
+        let open = accidents.iter().filter(|(_, given)| given.is_none());
+        let open: Vec<&Accident> = open.map(|(accident, _)| *accident).collect();
+        let simulated = self.points(&open, &changes, ONE)?;
         let tried = changes.into_iter().enumerate().map(|(policy, change)| {
-            let points = || points.iter().map(|row| &row[policy]);
-            let harm = points().map(|point| self.objective.harm(point)).collect();
-            Tried { change, harm, holds: !points().any(|point| self.breaks(point)) }
+            let mut simulated = simulated.iter().map(|row| &row[policy]);
+            let holds = !simulated.clone().any(|point| self.breaks(point));
+            let points =
+                accidents.iter().filter_map(|(_, given)| given.or_else(|| simulated.next()));
+            Tried { change, harm: points.map(|point| self.objective.harm(point)).collect(), holds }
         });
         Ok(tried.collect())
+    }
+
+    /// Of these accidents, those in which the objective clearly breaks with a change.
+    fn broken_by<'a>(
+        &self,
+        change: &Change,
+        accidents: &'a [Accident],
+    ) -> Result<Vec<&'a Accident>, Failure> {
+        let points = self.points(accidents, std::slice::from_ref(change), ONE)?;
+        let breaks = |point: &Point| {
+            self.breaks(point) && !self.objective.is_close(point) && !is_lost(point)
+        };
+        let broken = accidents.iter().zip(points).filter(|(_, points)| breaks(&points[0]));
+        Ok(broken.map(|(accident, _)| accident).collect())
+    }
+
+    /// Whether there is none; the first one ends the search.
+    fn is_harmless(&self, change: &Change, accidents: &[Accident]) -> Result<bool, Failure> {
+        for some in accidents.chunks(AT_ONCE) {
+            if !self.broken_by(change, some)?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Finds the changes that help most, alone or together, and simulates them in all accidents.
@@ -117,83 +176,113 @@ impl Search<'_> {
         };
         // By one run, as the changes.
         let one = |point: &Point| Point { runs: point.runs[..1].to_vec(), ..point.clone() };
-        let harm = |(_, row): &(usize, &Row)| self.objective.harm(&one(&row.points[0]));
-        let now = hurting.iter().map(harm).collect();
+        let today: Vec<Point> = hurting.iter().map(|(_, row)| one(&row.points[0])).collect();
+        let now = today.iter().map(|point| self.objective.harm(point)).collect();
         let now = Tried { change: Change::default(), harm: now, holds: false };
         let most = hurting.iter().zip(&now.harm);
         let most =
             most.map(|((_, row), harm)| if is_lost(&row.points[0]) { 1.0 } else { harm + RUINS });
         let most: Vec<f64> = most.collect();
         let (hurting, sound) = (accidents(&hurting), accidents(&sound));
+        let given =
+            today.iter().map(|own| Some(own).filter(|own| self.objective.is_beyond_help(own)));
+        let given: Vec<_> = hurting.iter().zip(given).collect();
         let tried = |changes| -> Result<Vec<Tried>, Failure> {
-            let mut found = self.tried(&hurting, changes)?;
+            let mut found = self.tried(&given, changes)?;
             found.retain(|tried| tried.harm.iter().zip(&most).all(|(harm, most)| harm <= most));
             Ok(found)
         };
-        let mut found = tried(candidates.to_vec())?;
+        // The harm of a change in the worst accident is a lower bound of that in all.
+        let worst = (0..given.len()).max_by(|a, b| now.harm[*a].total_cmp(&now.harm[*b]));
+        let known = given.iter().enumerate();
+        let known = known.filter(|(at, (_, given))| given.is_some() || Some(*at) == worst);
+        let bounds =
+            self.tried(&known.map(|(_, own)| *own).collect::<Vec<_>>(), candidates.to_vec())?;
+        let leading = leading(bounds, &tried)?;
+        let check = |drill: &mut Drill, found| -> Result<(), Failure> {
+            for checked in self.ranked(found, (&now, &hurting), &tried)? {
+                if drill.help.is_empty() {
+                    self.compare(drill, self.harmless(&checked, &sound, candidates)?)?;
+                }
+            }
+            Ok(())
+        };
+        if leading.iter().any(Tried::solves) {
+            check(drill, leading)?;
+        }
+        if drill.help.is_empty() {
+            check(drill, tried(candidates.to_vec())?)?;
+        }
+        Ok(())
+    }
+
+    /// Those that help, alone or in pairs: the best first, as many at a time as are checked together.
+    fn ranked(
+        &self,
+        mut found: Vec<Tried>,
+        (now, hurting): (&Tried, &[Accident]),
+        tried: &Trial<'_>,
+    ) -> Result<Vec<Vec<Change>>, Failure> {
         // One line is better than two, unless these help clearly more.
-        let is_solved = found.iter().any(|one| one.holds && one.change.repeats().is_none());
+        let is_solved = found.iter().any(Tried::solves);
         let enough = HELPS * found.iter().map(Tried::total).fold(HELPS * now.total(), f64::min);
         let pairs = found.iter().enumerate();
         let pairs =
-            pairs.flat_map(|(at, one)| found[..at].iter().filter_map(|two| two.and(one, &now)));
+            pairs.flat_map(|(at, one)| found[..at].iter().filter_map(|two| two.and(one, now)));
         let mut pairs: Vec<Tried> =
             pairs.filter(|pair| !is_solved && pair.total() < enough).collect();
         pairs.sort_by(by_total);
         let has_fleets = !self.fleet.scenario.behind.is_empty();
-        let all = if has_fleets && !is_solved { in_all_fleets(&found, &now) } else { None };
+        let all = if has_fleets && !is_solved { in_all_fleets(&found, now) } else { None };
         let pairs = all.into_iter().chain(pairs).take(PAIRS).map(|pair| pair.change).collect();
         let mut pairs = tried(pairs)?;
-        let undoes_more = |pair: &Tried| found.iter().all(|one| pair.undoes_more(one, &now));
+        let undoes_more = |pair: &Tried| found.iter().all(|one| pair.undoes_more(one, now));
         pairs.retain(|pair| pair.total() < enough || has_fleets && undoes_more(pair));
         // Where nothing helps on the whole, what mends one accident is worth a line.
-        let helps = found.iter().any(|tried| tried.helps(&now, &hurting));
-        found.retain(|tried| tried.helps(&now, &hurting) || tried.eases(&now));
+        let helps = found.iter().any(|tried| tried.helps(now, hurting));
+        found.retain(|tried| tried.helps(now, hurting) || tried.eases(now));
         found.sort_by(by_total);
         let (mut found, lesser): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|tried| !helps || tried.helps(&now, &hurting));
+            found.into_iter().partition(|tried| !helps || tried.helps(now, hurting));
         found.extend(pairs);
         found.sort_by(by_total);
-        let mut found = found.chunks(CHECKED).chain(lesser.chunks(CHECKED));
-        // No change is praised that breaks something else.
-        while drill.help.is_empty()
-            && let Some(checked) = found.next()
-        {
-            let checked: Vec<Change> = checked.iter().map(|tried| tried.change.clone()).collect();
-            let points = self.points(&sound, &checked, ONE)?;
-            let broken = |policy: usize| -> Vec<Accident> {
-                let points = points.iter().map(|row| &row[policy]);
-                let breaks = |(_, point): &(_, &Point)| {
-                    self.breaks(point) && !self.objective.is_close(point) && !is_lost(point)
-                };
-                let broken = sound.iter().zip(points).filter(breaks);
-                broken.map(|(accident, _)| accident.clone()).collect()
-            };
-            let mut harmless = self.mended(&checked[0], &broken(0), candidates)?;
-            let others =
-                checked.iter().enumerate().filter(|(policy, _)| broken(*policy).is_empty());
-            harmless.extend(others.map(|(_, change)| change.clone()));
-            harmless.truncate(SHOWN);
-            self.compare(drill, harmless)?;
+        let changes = |some: &[Tried]| some.iter().map(|tried| tried.change.clone()).collect();
+        Ok(found.chunks(CHECKED).chain(lesser.chunks(CHECKED)).map(changes).collect())
+    }
+
+    /// The first changes that break none of the sound accidents; the best one may have another line for that.
+    fn harmless(
+        &self,
+        changes: &[Change],
+        sound: &[Accident],
+        candidates: &[Change],
+    ) -> Result<Vec<Change>, Failure> {
+        let mut harmless = Vec::new();
+        match &self.broken_by(&changes[0], sound)?[..] {
+            [] => harmless.push(changes[0].clone()),
+            broken => harmless.extend(self.mended(&changes[0], broken, candidates)?),
         }
-        Ok(())
+        for change in &changes[1..] {
+            if harmless.len() < SHOWN && self.is_harmless(change, sound)? {
+                harmless.push(change.clone());
+            }
+        }
+        Ok(harmless)
     }
 
     /// With the other change that best undoes the harm that a change does in these accidents; nothing if none does.
     fn mended(
         &self,
         change: &Change,
-        broken: &[Accident],
+        broken: &[&Accident],
         candidates: &[Change],
-    ) -> Result<Vec<Change>, Failure> {
-        if broken.is_empty() {
-            return Ok(Vec::new());
-        }
+    ) -> Result<Option<Change>, Failure> {
+        let broken: Vec<_> = broken.iter().map(|accident| (*accident, None)).collect();
         let both = candidates.iter().filter_map(|other| change.and(other)).collect();
-        let mut both = self.tried(broken, both)?;
+        let mut both = self.tried(&broken, both)?;
         both.retain(|both| both.harm.iter().sum::<f64>() < FAILED_FEW);
         let best = both.into_iter().min_by(|a, b| a.total().total_cmp(&b.total()));
-        Ok(best.into_iter().map(|best| best.change).collect())
+        Ok(best.map(|best| best.change))
     }
 
     /// Simulates changes in all accidents, and keeps those that help.
@@ -257,17 +346,37 @@ impl Search<'_> {
 mod tests {
     use super::*;
 
+    fn tried(line: &str, harm: &[f64]) -> Tried {
+        let settings = format!("{line} = 1").parse().expect("TOML");
+        let change = Change { line: line.to_owned(), settings, ..Change::default() };
+        Tried { change, harm: harm.to_vec(), holds: false }
+    }
+
+    #[test]
+    fn a_change_is_tried_only_as_long_as_it_may_be_among_the_best() {
+        let all = [
+            ("a", [0.0, 0.9]),
+            ("b", [0.1, 0.0]),
+            ("c", [0.1, 0.1]),
+            ("d", [0.25, 0.05]),
+            ("e", [0.4, 0.0]),
+        ];
+        let trial = |changes: Vec<Change>| {
+            assert!(changes.iter().all(|change| change.line != "e"));
+            let asked = all.iter().filter(|own| changes.iter().any(|change| change.line == own.0));
+            Ok(asked.map(|(line, harm)| tried(line, harm)).collect())
+        };
+        let bounds = all.iter().rev().map(|(line, harm)| tried(line, &harm[..1])).collect();
+        let found = leading(bounds, &trial).ok().expect("nothing fails");
+        assert_eq!(found.iter().map(|own| &*own.change.line).collect::<String>(), "bcd");
+    }
+
     #[test]
     fn lines_of_several_fleets_belong_together() {
-        let tried = |line: &str, harm: [f64; 3]| {
-            let settings = format!("{line} = 1").parse().expect("TOML");
-            let change = Change { line: line.to_owned(), settings, ..Change::default() };
-            Tried { change, harm: harm.to_vec(), holds: false }
-        };
-        let today = tried("today", [0.2, 0.4, 0.4]);
+        let today = tried("today", &[0.2, 0.4, 0.4]);
         let found = [[0.02, 0.4, 0.4], [0.2, 0.01, 0.4], [0.2, 0.4, 0.38]];
         let found: Vec<_> =
-            ["a", "b", "c"].into_iter().zip(found).map(|(l, h)| tried(l, h)).collect();
+            ["a", "b", "c"].into_iter().zip(found).map(|(l, h)| tried(l, &h)).collect();
         let all = in_all_fleets(&found, &today).expect("two of them");
         assert_eq!(all.change.line, "b  +  a");
     }

@@ -40,7 +40,7 @@ fn bounds(objective: &Objective) -> Value {
     bounds.collect()
 }
 
-/// `with` has a value for each line of `changes`; `fewest_servers` one for today, and one for the first line.
+/// `with` has a value for each line of `changes`; `fewest_servers` are those with the first line, if there is one.
 pub fn json(drill: &Drill) -> Value {
     let names = |rows: &[usize]| -> Value {
         rows.iter().map(|row| drill.rows[*row].accident.name.as_str()).collect()
@@ -56,7 +56,7 @@ pub fn json(drill: &Drill) -> Value {
         let edits = edits.map(|Edit { lines, text }| json!({ "line": lines.start, "replaces": lines.len(), "text": text }));
         json!({ "line": line, "lines": lines.collect::<Vec<_>>(), "edits": edits.collect::<Vec<_>>(), "settings": settings, "cures": names(&help.cured), "eases": names(&help.eased), "costs": names(&help.costs), "risks": help.change.repeats().into_iter().collect::<Vec<String>>() })
     });
-    let servers = drill.fewest.iter().map(|found| {
+    let servers = drill.fewest.as_ref().and_then(|found| {
         let Fewest { own, enough, too_few, .. } = found.as_ref().ok()?;
         let mean_ms = enough.as_ref().and_then(|own| own.point.mean(MEAN));
         let too_few = too_few.as_ref().map(|(accident, own)| {
@@ -81,7 +81,7 @@ pub fn json(drill: &Drill) -> Value {
         "objective": bounds(&drill.objective),
         "accidents": accidents.collect::<Vec<_>>(),
         "changes": changes.collect::<Vec<_>>(),
-        "fewest_servers": servers.collect::<Vec<_>>(),
+        "fewest_servers": servers,
         "reserves": reserves.collect::<Vec<_>>(),
         "assumed": assumed.collect::<Vec<_>>(),
     })

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use bench_harness::simulate::is_without_failures;
 use sim_core::base::statistics::Interval;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Accident, Expectation, FaultKind, Scenario};
@@ -15,6 +16,7 @@ use crate::comparison::{FIRST_TOKEN, METRIC, usual};
 use crate::output::number;
 
 const ANSWERED: &str = "success_rate";
+const ARRIVED: &str = "arrived";
 pub const MEAN: &str = "latency_ms_mean";
 /// Without an `[objective]`, so many requests may fail,
 const FAILED_MOST: f64 = 0.01;
@@ -109,14 +111,21 @@ impl Objective {
     /// further away.
     pub fn is_close(&self, point: &Point) -> bool {
         self.bounds.iter().any(|Expectation { metric, bound, .. }| {
-            let (scale, bound) = if metric == ANSWERED {
-                (1.0 - bound + doomed(point), bound - doomed(point))
+            let (chance, bound) = if metric == ANSWERED {
+                let doomed = doomed(point);
+                // How many of all requests draw an error is known well; how long checks take to notice an outage is not.
+                let drawn =
+                    3.0 * (doomed * (1.0 - doomed) / point.mean(ARRIVED).unwrap_or(1.0)).sqrt();
+                (
+                    CLOSE * (1.0 - bound) + if is_lost(point) { drawn } else { CLOSE * doomed },
+                    bound - doomed,
+                )
             } else {
-                (bound.abs(), *bound)
+                (CLOSE * bound.abs(), *bound)
             };
             let estimate = point.estimate(metric);
             estimate.is_some_and(|Interval { mean, half_width, .. }| {
-                (mean - bound).abs() < half_width.unwrap_or(CLOSE * scale)
+                (mean - bound).abs() < half_width.unwrap_or(chance)
             })
         })
     }
@@ -150,9 +159,22 @@ impl Objective {
         })
     }
 
+    /// Whether no load balancer can do better: all that reaches one is answered at the first attempt, and soon enough.
+    pub fn is_beyond_help(&self, point: &Point) -> bool {
+        point.details().all(is_without_failures)
+            && self.strain(point) <= 1.0
+            && !self.is_given
+            && !self.is_sick
+    }
+
+    /// The p99 as a share of the longest one.
+    pub fn strain(&self, point: &Point) -> f64 {
+        p99_ms(point).map_or(0.0, |ms| ms / self.p99_ms)
+    }
+
     /// Share of the requests that are harmed: they fail, or the p99 is too long for so many.
     pub fn harm(&self, point: &Point) -> f64 {
-        let over = p99_ms(point).map_or(0.0, |ms| ms / self.p99_ms);
+        let over = self.strain(point);
         (failed(point) - doomed(point)).max(0.0)
             + if over > 1.0 { 0.01 * over.min(10.0) } else { 0.0 }
     }

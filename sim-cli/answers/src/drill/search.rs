@@ -48,8 +48,8 @@ pub struct Drill {
     pub help: Vec<Help>,
     /// All changes that were tried alone.
     pub tried: Vec<Change>,
-    /// The fewest servers: with today's policy, and with the best change.
-    pub fewest: Vec<Result<Fewest, Unknown>>,
+    /// The fewest servers, with the best change if there is one.
+    pub fewest: Option<Result<Fewest, Unknown>>,
     pub reserves: Vec<Reserve>,
     /// What was assumed, and the accidents whose mark is another one if it is otherwise.
     pub guesses: Vec<(Guess, Vec<usize>)>,
@@ -144,9 +144,8 @@ pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
         asking.push(search.otherwise(rows, guess, differing));
     }
     search.side_by_side(asking)?;
-    for (policy, change) in policies.iter().enumerate() {
-        fewest.push(search.fewest(rows, policy, change, None)?);
-    }
+    let best = policies.len() - 1;
+    *fewest = Some(search.fewest(rows, best, policies[best], None)?);
     Ok(drill)
 }
 
@@ -272,7 +271,7 @@ impl Search<'_> {
         differing: &'s mut Vec<usize>,
     ) -> Asking<'s> {
         let others = rows.iter().enumerate();
-        let others = others.filter_map(|(row, own)| Some((row, guess.otherwise(&own.accident)?)));
+        let others = others.filter_map(|(row, own)| Some((row, guess.otherwise(own)?)));
         let (numbers, others): (Vec<usize>, Vec<Accident>) = others.unzip();
         let mut others = Some(others);
         Box::new(move |points| {

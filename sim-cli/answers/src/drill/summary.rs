@@ -250,8 +250,8 @@ pub fn traffic(drill: &Drill) -> Option<String> {
 
 /// The third one, with the best line if there is one.
 pub fn servers(drill: &Drill) -> Option<String> {
-    let found = drill.fewest.last().filter(|_| !drill.is_sick())?;
-    if drill.fewest.len() == 1 || found.is_err() {
+    let found = drill.fewest.as_ref().filter(|_| !drill.is_sick())?;
+    if drill.help.is_empty() || found.is_err() {
         return fewest(found).map(|text| capital(&text) + ".");
     }
     let broken = drill.broken(0);

@@ -404,19 +404,19 @@ pub(super) fn refuted((accident, Found { count, point }): &(String, Found)) -> S
     format!("with {count}: {accident}: {}{answers}", judge::figures(point))
 }
 
-/// How few servers are enough with each configuration, and why no fewer are.
+/// How few servers are enough, and why no fewer are.
 pub fn servers(drill: &Drill) -> String {
-    let line = |(policy, found): (usize, &Result<Fewest, Unknown>)| {
+    let line = |found: &Result<Fewest, Unknown>| {
         let Fewest { enough, too_few, .. } = found.as_ref().ok()?;
         let with =
-            if policy == 0 { "today".to_owned() } else { format!("with {}", letter(policy)) };
+            if drill.help.is_empty() { "today".to_owned() } else { format!("with {}", letter(1)) };
         let enough = enough.as_ref().map_or("no number".to_owned(), |own| own.count.to_string());
         let too_few = too_few.as_ref().map(refuted);
         let untried = "fewer would be over 90 % busy, or less than half of today's";
         Some(format!("  {with}: {enough}; {}\n", too_few.as_deref().unwrap_or(untried)))
     };
     let title = "fewest servers, with 20 % more traffic but the same peaks; what hurts now must not get worse";
-    titled(title, drill.fewest.iter().enumerate().filter_map(line))
+    titled(title, drill.fewest.iter().filter_map(line))
 }
 
 /// `with_keys`: for those who write the scenario.

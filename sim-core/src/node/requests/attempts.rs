@@ -25,8 +25,27 @@ pub struct RequestHistory {
     /// How and where the last attempt failed, once one has.
     pub last: FailureKind,
     pub last_server: ServerId,
-    /// Oldest first, and whether each is on its way.
-    pub attempts: Vec<(Attempt, bool)>,
+    /// Attempts so far.
+    pub count: u32,
+    /// Each with whether it is on its way. Most requests have one attempt: it is not behind a pointer.
+    newest: (Attempt, bool),
+    /// Oldest first.
+    earlier: Vec<(Attempt, bool)>,
+}
+
+impl RequestHistory {
+    /// Newest first.
+    #[inline]
+    fn attempts(&self) -> impl Iterator<Item = &(Attempt, bool)> {
+        std::iter::once(&self.newest).chain(self.earlier.iter().rev())
+    }
+
+    #[inline]
+    fn awaited(&self, is_meant: impl Fn(&Attempt) -> bool) -> Option<Attempt> {
+        let is_found = |(attempt, is_awaited): &&(Attempt, bool)| *is_awaited && is_meant(attempt);
+        let found = Some(&self.newest).filter(is_found);
+        found.or_else(|| self.earlier.iter().rfind(is_found)).map(|(attempt, _)| *attempt)
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,13 +70,18 @@ impl Attempts {
                 hedges: 0,
                 last: FailureKind::TimedOut,
                 last_server: ServerId(0),
-                attempts: Vec::new(),
+                count: 0,
+                newest: (
+                    Attempt { number: 0, server: ServerId(0), sent_ns: 0, is_hedge: false },
+                    false,
+                ),
+                earlier: Vec::new(),
             });
         }
         // The rest is written before it is read.
         let history = self.history_mut(slot);
         (history.request, history.name, history.is_open) = (*request, name, true);
-        (history.retries, history.hedges) = (0, 0);
+        (history.retries, history.hedges, history.count) = (0, 0, 0);
         slot
     }
 
@@ -66,8 +90,8 @@ impl Attempts {
     pub fn close(&mut self, slot: u32) -> &RequestHistory {
         self.free.push(slot);
         let history = self.history_mut(slot);
-        history.attempts.clear();
-        history.is_open = false;
+        history.earlier.clear();
+        (history.is_open, history.newest.1) = (false, false);
         history
     }
 
@@ -81,28 +105,27 @@ impl Attempts {
 
     #[inline]
     pub fn add(&mut self, slot: u32, attempt: Attempt) {
-        self.history_mut(slot).attempts.push((attempt, true));
-    }
-
-    /// Attempts on their way, newest first.
-    fn on_their_way(&self, slot: u32) -> impl Iterator<Item = Attempt> {
-        let attempts = self.history(slot).attempts.iter().rev();
-        attempts.filter(|(_, is_awaited)| *is_awaited).map(|(attempt, _)| *attempt)
+        let history = self.history_mut(slot);
+        if history.count > 0 {
+            history.earlier.push(history.newest);
+        }
+        history.count += 1;
+        history.newest = (attempt, true);
     }
 
     #[inline]
     pub fn awaited(&self, slot: u32, number: u32) -> Option<Attempt> {
-        self.on_their_way(slot).find(|attempt| attempt.number == number)
+        self.history(slot).awaited(|attempt| attempt.number == number)
     }
 
     #[inline]
     pub fn newest_awaited(&self, slot: u32) -> Option<Attempt> {
-        self.on_their_way(slot).next()
+        self.history(slot).awaited(|_| true)
     }
 
     /// Hedge timers of older attempts are void.
     pub fn is_newest(&self, slot: u32, number: u32) -> bool {
-        self.history(slot).attempts.last().is_some_and(|(newest, _)| newest.number == number)
+        self.history(slot).newest.0.number == number
     }
 
     pub fn is_awaiting(&self, slot: u32) -> bool {
@@ -111,19 +134,22 @@ impl Attempts {
 
     /// When the first attempt was sent [ns].
     pub fn first_sent_ns(&self, slot: u32) -> Nanos {
-        self.history(slot).attempts[0].0.sent_ns
+        let RequestHistory { newest, earlier, .. } = self.history(slot);
+        earlier.first().unwrap_or(newest).0.sent_ns
     }
 
     /// The servers of all attempts, newest first. A server may occur twice.
     pub fn tried(&self, slot: u32) -> impl Iterator<Item = ServerId> {
-        self.history(slot).attempts.iter().rev().map(|(attempt, _)| attempt.server)
+        self.history(slot).attempts().map(|(attempt, _)| attempt.server)
     }
 
     /// An attempt has ended or timed out.
     #[inline]
     pub fn end(&mut self, slot: u32, number: u32) {
-        for (attempt, is_awaited) in &mut self.history_mut(slot).attempts {
-            *is_awaited &= attempt.number != number;
-        }
+        let RequestHistory { newest, earlier, .. } = self.history_mut(slot);
+        let end =
+            |(attempt, is_awaited): &mut (Attempt, bool)| *is_awaited &= attempt.number != number;
+        end(newest);
+        earlier.iter_mut().for_each(end);
     }
 }
