@@ -38,7 +38,7 @@ fn look(now: &Now<'_>, node: Node<'_>, outbox: &mut Dispatches) {
         return;
     }
     for server in health.freed.drain(..) {
-        index.on_report(server, &view.states[server]);
+        index.on_report(server, &view.announce(server));
     }
     health.forgotten.drain(..).for_each(|server| gossip.forget(server));
     for (arrival_ns, check) in health.checks.iter_mut().flat_map(|checks| checks.sent.drain(..)) {

@@ -6,6 +6,7 @@
 //! one at the next priority level.
 
 use super::prelude::*;
+use super::ranking::Watch;
 use super::view::pool::Pool;
 use super::view::sets::{
     Scope, ServerSets, SetRule, SetState, Share, Situation, ZoneRule, share_out,
@@ -128,6 +129,10 @@ impl BySet {
                 for server in self.pools[set].members.iter().copied().filter(is_there) {
                     let state = candidates.state(server);
                     self.policies[set].on_report(ServerId(server), state);
+                }
+                // The view has not changed: these reports must not count as changes.
+                if let Some(watch) = self.policies[set].watch() {
+                    *watch = Watch::default();
                 }
             }
         }

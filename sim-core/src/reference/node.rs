@@ -176,7 +176,7 @@ impl<'a> Node<'a> {
         }
         if rules.is_running {
             for server in rules.freed.drain(..) {
-                self.index.on_report(server, &self.view.states[server]);
+                self.index.on_report(server, &self.view.announce(server));
             }
             rules.forgotten.drain(..).for_each(|server| self.sharing.forget(server));
         }

@@ -254,6 +254,13 @@ impl View {
         self.count_own(server, begins)
     }
 
+    /// Counts a change, for a policy that is told of a server without one, or later. It compares the number of changes with that of
+    /// what it was told: one too many would hide another change.
+    pub fn announce(&mut self, server: ServerId) -> ServerState {
+        self.changes += 1;
+        self.states[server]
+    }
+
     /// A server rejected a request: it counts as full until its next heartbeat, if there are any.
     pub fn mark_full(&mut self, server: ServerId) {
         self.changes += 1;
