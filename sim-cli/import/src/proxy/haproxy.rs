@@ -109,6 +109,17 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
             });
             let own = options(line, "server", after(3 + usize::from(is_template)));
             let mut directives: Vec<Directive> = usual.chain(own).collect();
+            if !has(&directives, "server observe") {
+                let is_idle = |text: &str| {
+                    ["server on-error", "server error-limit"]
+                        .iter()
+                        .any(|start| rest(text, start).is_some())
+                };
+                for Directive { text, .. } in directives.iter_mut().filter(|one| is_idle(&one.text))
+                {
+                    "server without observe".clone_into(text);
+                }
+            }
             // Without the option, a backup server waits until those before it are down.
             if has(&directives, "server backup") && !has(all, "option allbackups") {
                 let backups = servers.iter().filter(|one| has(&one.directives, "server backup"));
