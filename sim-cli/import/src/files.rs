@@ -7,6 +7,7 @@ use sim_core::base::text::listed;
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
 
+use crate::load::Fitted;
 use crate::logs::Logs;
 use crate::metrics::{self, Metrics};
 use crate::proxy::{self, Configuration};
@@ -33,10 +34,20 @@ pub struct Known {
     pub slots: Option<Slots>,
     /// Where no file says it.
     pub rate: Option<Rate>,
+    /// What was worked out for the same servers under another configuration.
+    pub fitted: Option<Fitted>,
     /// The one that is meant, where files have several.
     pub backend: Option<String>,
     /// Largest share of lines in a log that may be no requests.
     pub bad_lines_max: f64,
+}
+
+impl Known {
+    /// For a changed configuration of the fleet `old`. Its servers stay what they are: fewer of them are busier.
+    #[must_use]
+    pub fn after(self, old: &Imported) -> Self {
+        Self { slots: old.slots().map(Slots::Number).or(self.slots), fitted: old.fitted, ..self }
+    }
 }
 
 /// Any number of logs and figures, and a configuration, or two of which one forwards to the other.
@@ -187,7 +198,7 @@ impl Files {
             imported.set_rate(rate);
         }
         if let Some(rate) = imported.rate_without_work().filter(|_| !has_logs) {
-            imported.fit(rate, known.slots, target);
+            imported.fit(rate, known, target);
         }
         if let Some(logs) = logs {
             let mut fleet = logs.fleet(imported.slots().map(Slots::Number).or(known.slots))?;

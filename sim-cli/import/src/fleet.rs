@@ -251,6 +251,6 @@ impl Fleet {
         if count < FEW {
             open.push(format!("{count} requests are few: their p99 is that of the slowest ones"));
         }
-        Imported { settings, found, open, guessed }
+        Imported { settings, found, open, guessed, fitted: None }
     }
 }

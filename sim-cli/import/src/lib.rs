@@ -88,6 +88,7 @@ pub struct Imported {
     pub open: Vec<String>,
     /// Keys whose values no file says, and the question that settles each. `servers.N` is each group.
     pub guessed: Vec<(&'static str, String)>,
+    fitted: Option<load::Fitted>,
 }
 
 fn servers(settings: &Table) -> i64 {

@@ -7,7 +7,7 @@ use sim_core::document::tables::{at, set};
 use sim_core::document::units::{RawRate, parse_rate};
 use toml::{Table, Value};
 
-use crate::{BUSY, CAPACITY, Imported, RATE, SERVICE, Slots, groups, servers_of};
+use crate::{BUSY, CAPACITY, Imported, Known, RATE, SERVICE, Slots, groups, servers_of};
 
 /// What a server is taken to work on a request [s].
 const WORK_S: f64 = 0.05;
@@ -28,6 +28,13 @@ impl FromStr for Rate {
     }
 }
 
+/// A server that fits what is known of the load.
+#[derive(Clone, Copy, Debug)]
+pub struct Fitted {
+    slots: f64,
+    work_s: f64,
+}
+
 impl Imported {
     pub(crate) fn set_rate(&mut self, Rate(rate): Rate) {
         let rate = format!("{rate:.4}");
@@ -38,7 +45,7 @@ impl Imported {
 
     /// Makes the guesses of slots and of the work on a request fit a rate, and how busy servers are. `target`: what an autoscaler
     /// keeps them at.
-    pub(crate) fn fit(&mut self, Rate(rate): Rate, known: Option<Slots>, target: Option<Slots>) {
+    pub(crate) fn fit(&mut self, Rate(rate): Rate, known: &Known, target: Option<Slots>) {
         // Backups get no requests.
         let in_use = groups(&mut self.settings).filter(|group| !group.contains_key("priority"));
         let size = |group: &Table| {
@@ -48,17 +55,19 @@ impl Imported {
         let in_use: Vec<(f64, f64)> = in_use.map(|group| size(group)).collect();
         let servers = in_use.iter().map(|(count, _)| count).sum::<f64>().max(1.0);
         let most = in_use.iter().map(|(_, slots)| *slots).reduce(f64::min).unwrap_or(1.0);
-        let (busy, is_stated) = match (known, target) {
+        let (busy, is_stated) = match (known.slots, target) {
             (Some(Slots::Busy(busy)), _) => (busy, true),
             (_, Some(Slots::Busy(busy))) => (busy.min(BUSY), false),
             _ => (BUSY, false),
         };
-        let slots = match known {
+        let slots = match known.slots {
             Some(Slots::Number(slots)) => f64::from(slots),
             _ => (rate * WORK_S / servers / busy).round().clamp(1.0, most),
         };
         // Only who says that few requests keep servers busy makes them slow.
         let work_s = (busy * slots * servers / rate).min(if is_stated { f64::MAX } else { WORK_S });
+        let Fitted { slots, work_s } =
+            *self.fitted.insert(known.fitted.unwrap_or(Fitted { slots, work_s }));
         let work_us = (work_s * 1e6).round().max(1.0);
         for group in groups(&mut self.settings) {
             group.insert("capacity".to_owned(), (slots as i64).into());

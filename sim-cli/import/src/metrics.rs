@@ -386,7 +386,7 @@ impl Metrics {
             }
         }
         settings.insert("servers".to_owned(), vec![toml::Value::from(server)].into());
-        Imported { settings, found, open, guessed }
+        Imported { settings, found, open, guessed, fitted: None }
     }
 }
 

@@ -20,8 +20,8 @@ use lbsim_answers::output::{EXIT_TEMPORARY, Failure, number};
 use lbsim_answers::report;
 use lbsim_answers::scenario::{self, Overrides, has_any, parse_override};
 use lbsim_import::proxy::edit::Configured;
-use lbsim_import::{Files, Known};
-use serde_json::json;
+use lbsim_import::{Files, Imported, Known};
+use serde_json::{Value, json};
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::document::did_you_mean;
 use sim_core::report::{Inputs, Results};
@@ -54,7 +54,8 @@ pub struct DrillArgs {
     /// Replace a value: nodes.count=16, servers.0.capacity=8, policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
-    /// Show only what is better or worse than in this scenario, and fail if the objective breaks in an accident in which it holds there
+    /// Show only what is better or worse than in this scenario, or with this configuration in place of the last one; fail if the
+    /// objective breaks in an accident in which it holds there
     #[arg(long, value_name = "FILE")]
     against: Option<PathBuf>,
     /// Number of threads; it does not change the results [default: all cores]
@@ -84,10 +85,23 @@ pub struct DrillArgs {
 #[derive(Default)]
 struct Source {
     file: Option<Configured>,
+    imported: Imported,
     /// What was read, and what is to be checked.
     notes: String,
     /// It has the requests of the logs.
     _folder: Option<TempDir>,
+}
+
+impl Source {
+    /// An answer with the notes.
+    fn noted(&self, answer: String, is_json: bool) -> String {
+        if !is_json || self.notes.is_empty() {
+            return answer + &self.notes;
+        }
+        let mut answer: Value = answer.parse().expect("it is JSON");
+        answer["notes"] = self.notes.as_str().into();
+        format!("{answer}\n")
+    }
 }
 
 /// A scenario and how its runs are made.
@@ -117,6 +131,11 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
         Some(("", prometheus)) => {
             (all(args, &Cluster::new(args.namespace.as_deref(), prometheus)?, &drilled)?, false)
         }
+        None if let Some(old) = args.against.as_deref().filter(|old| !is_scenario(old)) => {
+            let [(old, before, _kept), (new, after, source)] = changed(args, old)?;
+            let (text, fails) = drilled(after).against(&drilled(before), [old, new])?;
+            (source.noted(text, args.json), fails)
+        }
         named => {
             let (given, source) = match named {
                 Some((name, prometheus)) => {
@@ -129,9 +148,12 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
             let new = drilled(given);
             let (text, fails) = match &args.against {
                 None => new.with_fleet(|fleet| new.drill(fleet, args.html.as_deref(), &source))?,
-                Some(old) => new.against(&drilled(Given::find(old, &[SCENARIOS])?))?,
+                Some(old) => {
+                    let old = drilled(Given::find(old, &[SCENARIOS])?);
+                    new.against(&old, [old.name(), new.name()])?
+                }
             };
-            (if args.json { text } else { text + &source.notes }, fails)
+            (source.noted(text, args.json), fails)
         }
     };
     terminal::write(&text).map_err(|error| Failure::new(EXIT_TEMPORARY, &error))?;
@@ -212,6 +234,25 @@ fn opened(args: &DrillArgs) -> Result<(Given, Source), String> {
     }
 }
 
+/// The fleet with the configuration `old` in place of its last one, and as it is; each with the name of that file.
+fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2], String> {
+    let name = |file: &Path| file.display().to_string();
+    let is_imported = !args.files.iter().any(|file| is_scenario(file) && file.is_file());
+    let files = if is_imported { import::opened(&args.files)? } else { Files::default() };
+    let Some((new, _)) = files.texts.last().cloned() else {
+        let help = "compare two configurations or two scenarios";
+        return Err(format!("--against {} is no scenario: {help}", old.display()));
+    };
+    let others = args.files.iter().filter(|file| name(file) != new).cloned();
+    let before = import::opened(&others.chain([old.to_owned()]).collect::<Vec<_>>())?;
+    if before.texts.len() < files.texts.len() {
+        return Err(format!("--against {} is no configuration that lbsim knows", old.display()));
+    }
+    let (before, kept) = imported(before, &args.reading.known())?;
+    let (after, source) = imported(files, &args.reading.known().after(&kept.imported))?;
+    Ok([(name(old), before, kept), (new, after, source)])
+}
+
 /// Whether a file is neither a log nor a configuration. A pipe cannot be read twice, and what is no file may be a sample.
 fn is_scenario(file: &Path) -> bool {
     let is_short = fs::metadata(file).is_ok_and(|own| own.is_file() && own.len() < SCENARIO_MAX);
@@ -237,7 +278,7 @@ fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> 
     let notes = format!("\nread from your files\n{}", notes.collect::<String>());
     let (text, traces) = (imported.scenario(), lbsim_answers::traces());
     let given = Given { file: folder.path().join(IMPORTED), text, traces };
-    Ok((given, Source { file, notes, _folder: Some(folder) }))
+    Ok((given, Source { file, imported, notes, _folder: Some(folder) }))
 }
 
 impl Drilled<'_> {
@@ -344,7 +385,11 @@ impl Drilled<'_> {
     }
 
     /// What differs from an old scenario, and whether the objective breaks where it did not.
-    fn against(&self, old: &Self) -> Result<(String, bool), Failure> {
+    fn against(
+        &self,
+        old: &Self,
+        [old_name, name]: [String; 2],
+    ) -> Result<(String, bool), Failure> {
         let set = self.set;
         let read = [old, self].map(|own| move |set: &Overrides| Ok(own.given.read(set)?.0));
         let simulate = [old, self].map(|own| move |scenarios| own.simulate(&own.plan(scenarios)?));
@@ -357,12 +402,16 @@ impl Drilled<'_> {
         let fails = differences.iter().any(Difference::fails);
         let set: Vec<String> = set.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let with = if set.is_empty() { "" } else { " with " };
-        let names = [old.name(), self.name() + with + &set.join(", ")];
+        let names = [old_name, name + with + &set.join(", ")];
+        let table = text::differences(&names, &objective, &differences);
+        let careful = text::careful(drill::guesses(&after).iter());
         let text = if self.is_quiet {
-            format!("{}\n", json::differences(&objective, &differences))
+            let mut answer = json::differences(&objective, &differences);
+            let sentences = table.split("\n\n").next().unwrap_or_default();
+            answer["text"] = format!("{}\n{careful}", sentences.trim_end()).into();
+            format!("{answer}\n")
         } else {
-            let guesses = drill::guesses(&after);
-            text::differences(&names, &objective, &differences) + &text::careful(guesses.iter())
+            table + &careful
         };
         Ok((text, fails))
     }

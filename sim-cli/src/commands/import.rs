@@ -59,6 +59,7 @@ impl Reading {
             rate: self.rate,
             bad_lines_max: self.bad_lines_max,
             backend,
+            fitted: None,
         }
     }
 }

@@ -191,7 +191,7 @@ impl Imported {
     /// The whole way of a request: the proxies `in_front` call this fleet, whose keys go to a table of their own.
     #[must_use]
     pub fn behind(mut self, in_front: Self) -> Self {
-        let Self { mut settings, mut found, mut open, mut guessed } = in_front;
+        let Self { mut settings, mut found, mut open, mut guessed, .. } = in_front;
         let is_lost = |line: &mut String| {
             ["servers.autoscale", "servers.liveness"].iter().any(|key| line.contains(key))
         };
@@ -220,7 +220,7 @@ impl Imported {
         guessed.append(&mut self.guessed);
         let behind = Table::from_iter([(name, self.settings.into())]);
         settings.insert("fleet".to_owned(), behind.into());
-        Self { settings, found, open, guessed }
+        Self { settings, found, open, guessed, fitted: self.fitted }
     }
 
     /// The key of a guess. If the first servers are proxies, `servers.N` are those behind.
