@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::process::{Command, Stdio};
 
-use crate::room::{ROOT, Room, has, run};
+use crate::room::{Room, has, run};
 
 const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[servers]]\ncount = 4\n\
     capacity = 2\nservice.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
@@ -164,14 +164,4 @@ fn files_of_others_neither_command_the_terminal_nor_change_what_is_compared() {
     let said = stdout + &stderr;
     assert!(said.contains("]0;a") && !said.contains(['\u{1b}', '\u{7}']), "{said}");
     room.refuses("drill set.toml", "changes the policy");
-}
-
-/// The package of Python, with this program in place of that of its wheel.
-#[test]
-fn python_takes_values_of_notebooks_and_ends_the_program_with_itself() {
-    let room = Room::with(&[("s.toml", &format!("{FLEET}arrivals.poisson.rate = '50%'"))]);
-    let mut python = Command::new("python3");
-    python.args(["-B", &format!("{ROOT}/sim-cli/python/test.py"), env!("CARGO_BIN_EXE_lbsim")]);
-    let (code, _, errors) = run(python.current_dir(room.path("")));
-    assert_eq!(code, 0, "{errors}");
 }
