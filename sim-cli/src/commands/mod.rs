@@ -8,6 +8,7 @@ mod import; // lbsim import
 mod drill; // lbsim drill
 mod list; // lbsim list
 mod log; // every request of a run
+mod mcp; // lbsim mcp
 mod reserve; // what a comparison leaves out
 mod new; // lbsim new
 mod prove; // lbsim prove
@@ -51,6 +52,8 @@ enum Command {
     Validate(validate::ValidateArgs),
     /// List what a scenario or sweep file may contain
     List(list::ListArgs),
+    /// Give an assistant the drill as tools of the Model Context Protocol, over standard input and output
+    Mcp,
     /// Print what a shell needs to complete commands and options
     Completions(completions::CompletionsArgs),
 }
@@ -76,6 +79,7 @@ pub fn run() -> ExitCode {
         Command::Compare(args) => compare::compare(&args),
         Command::Validate(args) => validate::validate(&args),
         Command::List(args) => list::list(&args),
+        Command::Mcp => mcp::mcp(),
         Command::Completions(args) => completions::completions(&args),
     };
     done.unwrap_or_else(tell)

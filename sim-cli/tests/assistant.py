@@ -1,0 +1,91 @@
+"""`lbsim mcp` as the official client of the Model Context Protocol uses it. `cargo xtask wheel-test` runs this with the wheel."""
+
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import anyio
+import lbsim
+from mcp import Client, StdioServerParameters
+
+EJECTS = "observe layer7 error-limit 3 on-error mark-down"
+OLD = f"backend app\n  balance leastconn\n  default-server check {EJECTS}\n"
+OLD += "".join(f"  server s{number} 10.0.0.{number}:80\n" for number in range(12))
+LOAD = {"rate": "100/s", "slots": "45%"}
+LONG = {"files": ["web-shop"], "set": {"servers.0.count": 4000, "workload.arrivals.poisson.rate": "400000/s"}}
+
+
+def drills():
+    """How many processes the server has started."""
+    parents = dict(line.split() for line in subprocess.check_output(["ps", "-A", "-o", "pid=,ppid="], text=True).splitlines())
+    return sum(parents.get(parent) == str(os.getpid()) for parent in parents.values())
+
+
+async def main(folder):
+    server = StdioServerParameters(command=str(lbsim.PROGRAM), args=["mcp"], cwd=folder, env={"TMPDIR": folder})
+    old = Path(folder, "haproxy.cfg")
+    old.write_text(OLD)
+    unread = []
+
+    async def hear(message):
+        # Such as a line that is not of the protocol.
+        if isinstance(message, Exception):
+            unread.append(message)
+
+    # Most assistants still begin with a handshake.
+    async with Client(server, mode="legacy") as client:
+        assert "drill_against" in client.instructions
+        assert [tool.name for tool in (await client.list_tools()).tools] == ["drill", "drill_against", "import", "keys"]
+
+    async with Client(server, message_handler=hear) as client:
+
+        async def call(tool, is_error=False, **arguments):
+            result = await client.call_tool(tool, arguments)
+            text = "".join(part.text for part in result.content)
+            assert result.is_error == is_error, text
+            return text
+
+        text = await call("drill_against", old=str(old), new_text=OLD.replace("observe layer7", ""), **LOAD)
+        first, second = text.splitlines()[:2]
+        assert first.startswith("the new text breaks") and "FAIL" in second and "a server answers errors" in second, text
+
+        text = await call("drill", text=OLD.replace(EJECTS, ""), **LOAD)
+        assert text.startswith("Your worst accident") and "Change line 3 of the text to:" in text, text
+
+        text = await call("import", files=[str(old)], **LOAD)
+        assert text.index("45 % busy") < text.index("[[servers]]"), text
+        assert "workload.retries.max" in await call("keys", word="retries")
+
+        for tool, arguments, expected in [
+            ("drill", {"files": ["web-shop"], "set": {"nodes.cuont": 2}}, "did you mean `count`?"),
+            ("drill", {"files": ["--help"]}, "--help: there is no such file"),
+            ("drill", {"files": "web-shop"}, "`files` must be"),
+            ("drill", {"file": "web-shop"}, "unknown argument `file`; allowed: files, "),
+            ("drill_against", {"new_text": OLD}, "give `old` or `old_text`"),
+        ]:
+            text = await call(tool, True, **arguments)
+            assert text.startswith("error: ") and expected in text, text
+
+        # A long call tells that it goes on, holds up no other, and ends when it is cancelled.
+        with anyio.fail_after(30):
+            async with anyio.create_task_group() as calls:
+                goes_on = anyio.Event()
+
+                async def progress(*_):
+                    goes_on.set()
+
+                calls.start_soon(client.call_tool, "drill", LONG, None, progress)
+                await goes_on.wait()
+                await call("keys", word="timeout")
+                assert drills() == 1
+                calls.cancel_scope.cancel()
+        with anyio.fail_after(3):
+            while drills() or os.listdir(folder) != [old.name]:
+                await anyio.sleep(0.02)
+        await call("keys", word="timeout")
+    assert not unread, unread
+
+
+with tempfile.TemporaryDirectory() as folder:
+    anyio.run(main, folder)
