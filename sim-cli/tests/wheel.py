@@ -57,7 +57,7 @@ assert accidents["failed_share"][0] > 10 * accidents["failed_share_a"][0], accid
 assert all(name in repr(accidents) for name in accidents["accident"]), accidents
 assert pickle.loads(pickle.dumps(accidents)).equals(accidents)
 film = accidents.film()
-assert "text/plain" in film._repr_html_() and "Made with" in film.report and "Made with" not in film._repr_html_()
+assert film._repr_html_().count("&lt;script type=&quot;text/plain&quot;&gt;") == 1 and "Made with" in film.report
 
 # Scenarios are dictionaries. Numbers and arrays of NumPy are no `int` and no `list`, and have `tolist`.
 fleet = lbsim.fleet("haproxy.cfg", rate=SimpleNamespace(tolist=lambda: 20), busy=0.45)
@@ -67,7 +67,7 @@ changes = lbsim.drill(fewer, against=fleet)
 assert changes["fails"].any() and changes.width == 7, changes
 table = lbsim.run(fleet, {"replications": 1}, policy={"haproxy": {}, "my \U0001f600": {"lowest": "active"}})
 assert table["policy"].to_list() == ["haproxy", "my \U0001f600"] and table.width == 7 and "latency_ms_p99" in table.columns, table
-assert "text/plain" in table.film()._repr_html_()
+assert "The run as a film" in table.film()._repr_html_()
 fleet = lbsim.fleet(servers=4, slots=2, service="10ms", rate=100, policy="nginx")
 assert "\n1 | nodes.cuont = 2\n" in message(lbsim.run, {"nodes.cuont": 2, **fleet})
 table = lbsim.sweep("quickstart", {"replications": 1, "duration": "100ms", "warmup": "0s"})

@@ -119,7 +119,7 @@ fn rows_are_sorted_through_files() {
 /// that no line has), or the beginning of the error.
 pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
     let error = expected.get("error").and_then(Value::as_str);
-    let Imported { settings, found, open, guessed } = match found {
+    let Imported { settings, found, open, guessed, .. } = match found {
         Ok(imported) => imported,
         Err(e) => {
             return assert!(error.is_some_and(|error| e.starts_with(error)), "{e}\n{expected}");

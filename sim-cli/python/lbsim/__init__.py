@@ -54,7 +54,7 @@ def drill(*files, settings={}, policy=None, against=None, columns=None, **known)
 
     They end with `_a` for the change that helps most. With `against` they end with `_old` and `_new`, and `fails` says that the
     objective breaks only after the change.
-    `table.film()` shows the accidents that hurt.
+    `table.film()` shows the worst accident, and `table.film(1)` the next one that hurts.
     """
     if len(files) > 1 and isinstance(files[-1], dict):
         *files, settings = files
@@ -67,10 +67,11 @@ def drill(*files, settings={}, policy=None, against=None, columns=None, **known)
             against = old
         options += ["--html", page] if against is None else ["--against", against]
         found = json.loads(_call("drill", files, "--json", *options))
-        film = Film(page.read_text(encoding="utf-8")) if against is None else None
+        report = against is None and page.read_text(encoding="utf-8")
     print(found["text"].replace(str(old), "the old scenario").replace("standard input", "the scenario").rstrip())
-    print(found.get("notes", ""), end="", file=sys.stderr)
-    if film:
+    guesses = [f"{guess['text']} is a guess: {guess['ask']}\n" for guess in found.get("assumed", []) if guess["ask"]]
+    print(*guesses, found.get("notes", "").lstrip(), sep="", end="", file=sys.stderr)
+    if report:
         sides = lambda row: zip(["", "_a", "_b", "_c"], [row["today"], *row["with"]])
         rows = [{"accident": row["name"], **_figures(sides(row))} for row in found["accidents"]]
         usual = list(rows[0])
@@ -82,7 +83,7 @@ def drill(*files, settings={}, policy=None, against=None, columns=None, **known)
     writer = csv.DictWriter(text, _names(rows) or usual)
     writer.writeheader()
     writer.writerows(rows)
-    return _table(text.getvalue(), dict.fromkeys(usual), columns, film and (lambda: film))
+    return _table(text.getvalue(), dict.fromkeys(usual), columns, report and (lambda number=0: Film(report, number)))
 
 
 def fleet(*files, **known):
@@ -151,20 +152,22 @@ class Scenario(dict):
 
 
 class Film:
-    """The films of a report, which play in a notebook. `report` is the whole page, to save and to send."""
+    """A film of a report, which plays in a notebook. `report` is the whole page, to save and to send."""
 
-    def __init__(self, report):
+    def __init__(self, report, number=0):
         self.report = report
+        start, body, end = re.split("</?main>", report, maxsplit=2)
+        films = [part for part in re.findall("<section.*?</section>", body, re.DOTALL) if '<script type="text/plain">' in part]
+        if number >= max(len(films), 1):
+            raise IndexError(f"film({number}): the report has only {len(films)}")
+        # Without a film, the report says why.
+        self._page = f"{start}<main>{films[number] if films else body}</main>{end}"
 
     def __repr__(self):
         return "A film for notebooks. Elsewhere write its `report` to a file, and open that in a browser."
 
     def _repr_html_(self):
-        start, body, end = re.split("</?main>", self.report, maxsplit=2)
-        sections = re.findall("<section.*?</section>", body, re.DOTALL)
-        # Without a film, the report says why.
-        films = "".join(section for section in sections if '<script type="text/plain">' in section) or body
-        page = html.escape(f"{start}<main>{films}</main>{end}")
+        page = html.escape(self._page)
         fit = "new ResizeObserver(([page]) => this.height = page.target.offsetHeight + 1).observe(this.contentDocument.documentElement)"
         return f'<iframe srcdoc="{page}" title="lbsim" width="100%" height="600" style="border: 0" onload="{fit}"></iframe>'
 
