@@ -70,7 +70,9 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     )?;
     // What unpacks it knows this check only.
     let level = if is_test { "0" } else { "9e" };
-    run(root, &format!("xz -{level} --check=crc32 --keep --force {}", program.display()))?;
+    // WebAssembly has no alignment.
+    let method = format!("--lzma2=preset={level},pb=0,lc=4");
+    run(root, &format!("xz {method} --check=crc32 --keep --force {}", program.display()))?;
     let packed = program.with_extension("wasm.xz");
     let size = packed.metadata()?.len();
     if size > PROGRAM_MAX && !is_test {
