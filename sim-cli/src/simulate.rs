@@ -14,7 +14,7 @@ use lbsim_answers::scenario::{Overrides, has_any, is_sweep, name};
 use sim_core::config::{ConfigError, Origin, Scenario};
 use sim_core::report::{Inputs, Results};
 
-use crate::terminal::progress::while_running;
+use crate::terminal::progress::{while_running, while_searching};
 use crate::terminal::{say, signals};
 
 /// An error of a folder of results.
@@ -56,7 +56,11 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, Failure> {
     let Task { plan, folder: out, executor, .. } = *task;
     out.map_or(Ok(()), |out| folder::open(out, plan)).map_err(failed)?;
     let ended = signals::catch(&executor.stop)?;
-    let runs = while_running(&executor.progress, is_quiet, || task.run()).map_err(failed)?;
+    let runs = match task.earlier {
+        Some(_) if !is_quiet => while_searching(&executor.progress, || task.run()),
+        _ => while_running(&executor.progress, is_quiet, || task.run()),
+    };
+    let runs = runs.map_err(failed)?;
     if runs.is_stopped {
         if out.is_some() {
             say("stopped: what was finished is kept, and the same command goes on from there");

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use lbsim_answers::output::Failure;
-use lbsim_answers::questions::llm::FORM as FORM_OF_LLM;
-use lbsim_answers::questions::{FORM, Form, load, model};
+use lbsim_answers::questions::{FORM, Form, llm, load, model};
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
 
@@ -54,6 +53,9 @@ pub struct NewArgs {
     /// Tokens of an answer
     #[arg(long, value_name = "TOKENS")]
     output: Option<String>,
+    /// Questions come after what was said in their chat: how many a chat has, and how far apart: "8 x 30s"
+    #[arg(long, value_name = "N x TIME")]
+    chat: Option<String>,
     /// Longest time to the first token
     #[arg(long, value_name = "TIME")]
     goal: Option<String>,
@@ -64,15 +66,14 @@ pub struct NewArgs {
 
 pub fn new(args: &NewArgs) -> Result<ExitCode, Failure> {
     let NewArgs { policy, balancers, servers, rate, service, slots, behind, .. } = args;
-    let NewArgs { llm, model, shared, prompt, output, goal, .. } = args;
+    let NewArgs { model, shared, prompt, output, chat, goal, .. } = args;
     let today = if policy.is_none() { "; --policy says what you run today" } else { "" };
-    if *llm {
-        let given = [policy, balancers, servers, rate, model, shared, prompt, output, goal];
-        let about = |_: &Scenario| "servers of a language model".to_owned();
-        return write(&FORM_OF_LLM, args, given, today, about);
+    if args.llm {
+        let given = [policy, balancers, servers, rate, shared, prompt, output, chat, model, goal];
+        return write(&llm::FORM, args, given, today, llm::load);
     }
-    if [model, shared, prompt, output, goal].iter().any(|option| option.is_some()) {
-        let problem = "--model, --shared, --prompt, --output and --goal are for --llm";
+    if [model, shared, prompt, output, chat, goal].iter().any(|option| option.is_some()) {
+        let problem = "--model, --shared, --prompt, --output, --chat and --goal are for --llm";
         return Err(problem.to_owned().into());
     }
     let given = [policy, balancers, servers, rate, service, slots, behind];
@@ -105,8 +106,13 @@ fn write<const N: usize>(
     let open = || if args.force { File::create(file) } else { File::create_new(file) };
     let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("cannot write {path}: {error}"))?;
+    // Where the numbers of a model come from.
+    let model = text.lines().find_map(|line| line.strip_prefix("[[servers]]")?.split_once("# "));
+    let model = model
+        .filter(|_| args.llm)
+        .map_or_else(String::new, |(_, own)| format!("the servers: {own}\n"));
     print(&format!(
-        "{path} is written: {}{}\n{}\
+        "{path} is written: {}{}\n{model}{}\
          \x20 lbsim drill {path}    what breaks it, and which line helps\n\
          \x20 lbsim run {path}      which policy is best\n\
          \x20 lbsim ui {path}       see it, and break a server\n\
@@ -155,7 +161,7 @@ fn read(option: &str, answer: &str) -> Result<String, String> {
         return Ok(answer.to_owned());
     }
     let config = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
-    Ok(format!("estimated for {gpus}, to some 15 %, {}", model::estimate(&config, gpus)?))
+    model::estimate(&config, gpus)
 }
 
 /// The answers that are given as options, and those from the terminal, if there is one.
@@ -164,7 +170,7 @@ fn answers<const N: usize>(
     given: [&Option<String>; N],
     mut terminal: Option<impl BufRead>,
 ) -> Result<[String; N], String> {
-    let mut answers = form.examples();
+    let (mut answers, mut missing) = (form.examples(), Vec::new());
     for (number, [option, example, question]) in form.questions().into_iter().enumerate() {
         let mut accept = |answer: &str| form.accept(&mut answers, number, &read(option, answer)?);
         if let Some(answer) = given[number] {
@@ -172,11 +178,11 @@ fn answers<const N: usize>(
             continue;
         }
         let Some(terminal) = &mut terminal else {
-            if !form.needs(number) {
-                continue;
-            }
             let quote = if example.contains(' ') { "'" } else { "" };
-            return Err(format!("{option} is missing, such as {option} {quote}{example}{quote}"));
+            let line =
+                || format!("\n  {:<30} {question}", format!("{option} {quote}{example}{quote}"));
+            missing.extend(form.needs(number).then(line));
+            continue;
         };
         loop {
             let _ = write!(io::stderr(), "{question} [{example}] ");
@@ -193,7 +199,11 @@ fn answers<const N: usize>(
             }
         }
     }
-    Ok(answers)
+    if missing.is_empty() {
+        Ok(answers)
+    } else {
+        Err(format!("options are missing, such as{}", missing.concat()))
+    }
 }
 
 #[cfg(test)]
@@ -213,7 +223,7 @@ mod tests {
 
         let mut options = [None, None, Some("9".to_owned()), None, None, None, None];
         let missing = answers(&FORM, options.each_ref(), none).expect_err("none");
-        assert!(missing.contains("--rate is missing"), "{missing}");
+        assert!(missing.contains("--rate 4200/s") && missing.contains("--slots 12"), "{missing}");
         let typed =
             "haproxy\n3\n100/min\n\nmany\n0\n3\npostgres\ndb cores=4,connections=9,time=5ms\n";
         let given = answers(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");

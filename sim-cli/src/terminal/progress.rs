@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _};
 use std::panic::resume_unwind;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,9 +27,30 @@ pub fn while_running<T: Send>(
     quiet: bool,
     work: impl FnOnce() -> T + Send,
 ) -> T {
-    if quiet {
-        return work();
-    }
+    if quiet { work() } else { beside(work, |ended| show(progress, ended)) }
+}
+
+/// The same for a step of a search. Nobody knows how many follow, so it counts the runs of all steps.
+pub fn while_searching<T: Send>(progress: &Progress, work: impl FnOnce() -> T + Send) -> T {
+    static SEARCH: LazyLock<Mutex<(u64, Instant)>> =
+        LazyLock::new(|| Mutex::new((0, Instant::now())));
+    beside(work, |ended| {
+        let (earlier, told) = &mut *SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
+        let spinner = ProgressBar::new_spinner();
+        while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+            let message = format!("{} runs so far", *earlier + progress.finished.load(Relaxed));
+            if told.elapsed() >= LINES_AFTER && spinner.is_hidden() {
+                *told = Instant::now();
+                anstream::eprintln!("{message}");
+            }
+            spinner.set_message(message);
+        }
+        *earlier += progress.finished.load(Relaxed);
+        spinner.finish_and_clear();
+    })
+}
+
+fn beside<T: Send>(work: impl FnOnce() -> T + Send, show: impl FnOnce(&Receiver<()>)) -> T {
     thread::scope(|scope| {
         // It is dropped when the work ends, after a panic too.
         let (running, ended) = mpsc::channel();
@@ -36,7 +58,7 @@ pub fn while_running<T: Send>(
             let _running = running;
             work()
         });
-        show(progress, &ended);
+        show(&ended);
         work.join().unwrap_or_else(|panic| resume_unwind(panic))
     })
 }

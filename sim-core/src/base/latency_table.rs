@@ -104,6 +104,11 @@ impl LatencyTable {
         self.counts.iter().sum()
     }
 
+    /// Share of the durations that are longer.
+    pub fn share_above(&self, ns: Nanos) -> f64 {
+        self.counts.iter().skip(bucket_of(ns) + 1).sum::<u64>() as f64 / self.count().max(1) as f64
+    }
+
     pub const fn is_empty(&self) -> bool {
         self.counts.is_empty()
     }

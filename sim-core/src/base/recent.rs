@@ -1,6 +1,14 @@
 //! Entries by name, in the order of their last use.
 
-use std::collections::BTreeMap;
+#![expect(
+    clippy::disallowed_types,
+    reason = "nobody goes through the map: `entries` have the order"
+)]
+
+use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
+
+use super::rng::mix;
 
 /// Beyond both ends.
 const NOBODY: u32 = u32::MAX;
@@ -13,9 +21,27 @@ struct Entry<T> {
     beside: [u32; 2],
 }
 
+/// The hash of a name. A chat has dozens of parts, and a tree took a third of the time to find them.
+#[derive(Default)]
+struct Mixed(u64);
+
+impl Hasher for Mixed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().fold(self.0, |hash, byte| mix(hash ^ u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, name: u64) {
+        self.0 = mix(self.0 ^ name);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Recent<T> {
-    places: BTreeMap<u64, u32>,
+    places: HashMap<u64, u32, BuildHasherDefault<Mixed>>,
     entries: Vec<Entry<T>>,
     /// The newest and the oldest entry.
     ends: [u32; 2],
@@ -23,7 +49,7 @@ pub struct Recent<T> {
 
 impl<T> Default for Recent<T> {
     fn default() -> Self {
-        Self { places: BTreeMap::new(), entries: Vec::new(), ends: [NOBODY; 2] }
+        Self { places: HashMap::default(), entries: Vec::new(), ends: [NOBODY; 2] }
     }
 }
 

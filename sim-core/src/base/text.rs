@@ -22,12 +22,13 @@ pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+pub const LISTED_MOST: usize = 5;
+
 /// The first texts, and the number of the others.
 pub fn listed(texts: &[String]) -> String {
-    const MOST: usize = 5;
-    match texts.len().saturating_sub(MOST) {
+    match texts.len().saturating_sub(LISTED_MOST) {
         0 => texts.join(", "),
-        more => format!("{} and {more} more", texts[..MOST].join(", ")),
+        more => format!("{} and {more} more", texts[..LISTED_MOST].join(", ")),
     }
 }
 

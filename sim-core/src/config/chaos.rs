@@ -18,7 +18,7 @@ settings! {
         "rate" => rate: f64 = 0.5, Rate("faults", "faults/time", "above 0", above(0.0)), "required";
         /// What breaks, each as likely as any other.
         "kinds" => kinds: Vec<FaultKind> = ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
-            Within("kinds of fault, without add, remove, restart and node_join", Several(KIND)), "required";
+            Within("kinds of fault, without add, remove, restart, node_join and others that do not last", Several(KIND)), "required";
         /// Mean time a fault lasts; exponential. Longer: more breaks at once.
         "for" => for_ns: Nanos = SECOND, INTERVAL;
         /// Seed of the campaign. Another seed is another campaign on the same requests.

@@ -24,6 +24,8 @@ pub struct Plan {
     /// [`PlannedCut::partition`] is an index into them.
     pub partitions: Vec<Partition>,
     pub reconnects: Vec<Reconnect>,
+    /// How many each server refuses.
+    pub bad_requests: Vec<Planned<u32>>,
 }
 
 /// As in [`FaultKind::Reconnect`].
@@ -228,7 +230,7 @@ impl Plan {
     /// Of a checked scenario, whose run ends at `limit_ns`.
     pub fn new(scenario: &Scenario, ticks: &Ticks, replication: u32, limit_ns: Nanos) -> Self {
         let (mut servers, mut reports, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
-        let mut plan = Self::default();
+        let (mut plan, mut bad_requests) = (Self::default(), Vec::new());
 
         for (number, fault) in all_faults(scenario, replication).iter().enumerate() {
             let hit = fault.hit(scenario, number);
@@ -252,6 +254,9 @@ impl Plan {
                         Change::FailFast { share, passes_checks },
                         Change::Sound,
                     );
+                }
+                &FaultKind::BadRequests { requests, .. } => {
+                    span.at(&mut bad_requests, fault.at_ns, false, requests);
                 }
                 &FaultKind::Capacity { slots, .. } => {
                     span.put(&mut servers, Change::Slots(slots), Change::AllSlots);
@@ -323,6 +328,7 @@ impl Plan {
             servers: in_order(servers),
             reports: in_order(reports),
             nodes: in_order(nodes),
+            bad_requests: in_order(bad_requests),
             ..plan
         }
     }

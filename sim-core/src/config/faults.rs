@@ -44,6 +44,13 @@ settings! {
             /// most do.
             "checks" => passes_checks: bool = false, Words(&[("fail", false), ("pass", true)]);
         };
+        /// Servers refuse bad requests. A client asks again and again with a prompt that is too long, and gets status 400. No metric counts these
+        /// requests; see outlier_ejection.client_errors.
+        "bad_requests" => BadRequests {
+            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            /// So many in a row, through each load balancer. More: more circuit breakers open.
+            "count" => requests: u32 = 10, count(1..=10_000).of("requests");
+        };
         /// Servers flap. They crash and come back repeatedly.
         "flap" => Flap {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
@@ -280,6 +287,7 @@ impl FaultKind {
             Self::Remove { .. } => "for a while, use drain",
             Self::Restart { .. } => "it is over when the last server is back",
             Self::NodeJoin { .. } => "take the node away with a node_leave fault",
+            Self::BadRequests { .. } => "they come at once; `count` says how many",
             Self::Reconnect { .. } => "`within` says how long clients take to come back",
             _ => return None,
         })
@@ -315,6 +323,7 @@ impl FaultKind {
             Self::Crash { servers, .. } | Self::Flap { servers, .. } => ("up", servers),
             Self::Slow { servers, .. } => ("speed", servers),
             Self::FailFast { servers, .. } => ("responses", servers),
+            Self::BadRequests { servers, .. } => ("requests", servers),
             Self::Capacity { servers, .. } => ("slots", servers),
             Self::Drain { servers }
             | Self::Remove { servers, .. }
@@ -332,10 +341,12 @@ impl FaultKind {
 }
 
 impl Fault {
-    /// When it no longer collides with others. Without `for` a fault never ends, but a join is over at once.
+    /// When it no longer collides with others. Without `for` a fault never ends, but a join and bad requests are over at once.
     fn end_ns(&self) -> Nanos {
         match (&self.kind, self.for_ns) {
-            (FaultKind::NodeJoin { .. }, _) => self.at_ns.saturating_add(1),
+            (FaultKind::NodeJoin { .. } | FaultKind::BadRequests { .. }, _) => {
+                self.at_ns.saturating_add(1)
+            }
             (_, for_ns) => for_ns.map_or(Nanos::MAX, |ns| self.at_ns.saturating_add(ns)),
         }
     }

@@ -137,6 +137,8 @@ settings! {
         /// Errors, losses and timeouts in a row after which a node ejects a server; 0: never. Without
         /// [outlier_ejection] no server is ejected. Fewer: faster, more ejections by chance.
         "consecutive_failures" => consecutive_failures: u32 = 5, count(..).of("responses");
+        /// Whether answers to the fault `bad_requests` count as failures of their server. true: a client can put a healthy server out.
+        "client_errors" => client_errors: bool = false, Flag;
         /// Eject servers whose success rate is far below the others'.
         "success_rate" => success_rate: Option<SuccessRate> = Some(SuccessRate::default()),
             Or("off", Table), "on";

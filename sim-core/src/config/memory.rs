@@ -46,7 +46,9 @@ impl Scenario {
             return 0.0;
         }
         // By then, one in twenty of keys that are asked for equally often has not come.
-        3.0 * self.key_count().min(self.remembered()) / self.arrivals_per_s()
+        let chats = self.workload.sessions.filter(|sessions| sessions.history);
+        let chats = chats.map_or(0.0, |_| self.session_count());
+        3.0 * self.key_count().min(self.remembered()).max(chats) / self.arrivals_per_s()
     }
 
     /// How many keys all servers together remember, at most.
@@ -100,7 +102,8 @@ impl Scenario {
 
     /// Share of what requests need that they find if each goes where it is remembered; `None` if nobody knows.
     pub fn findable_share(&self) -> Option<f64> {
-        let is_known = self.has_memory() && !self.workload.states_keys_or_tokens();
+        let is_known =
+            self.has_memory() && !self.workload.states_keys_or_tokens() && self.requests.is_empty();
         let [common, said, own] = self.workload.needed();
         let found = self.found_share(self.remembered()) * common + said;
         is_known.then(|| found / (common + said + own))

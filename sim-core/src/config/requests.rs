@@ -1,7 +1,7 @@
 //! `[[requests]]`: kinds of requests that take other times than the usual ones.
 
 use super::fleet::is_name;
-use super::{ClosedLoop, FRONT, Scenario};
+use super::{ClosedLoop, FRONT, Scenario, TokenCounts};
 use crate::document::prelude::*;
 use crate::model::distribution::ServiceDistribution;
 
@@ -20,8 +20,19 @@ settings! {
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
             optional(Brief("", "{ clients = 4, think.constant.mean = \"1s\" }", Table));
         /// Their service time at speed 1, in place of that of the servers. Longer: the others wait behind them.
-        "service" => service: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 1e9 },
-            Brief("distribution", "as servers.N.service", OneOf), "required";
+        "service" => service: Option<ServiceDistribution> = None,
+            optional(Brief("distribution", "as servers.N.service", OneOf));
+        /// Their lengths, where servers count tokens. Their prompts have nothing in common, and workload.goals are not for them.
+        "tokens" => tokens: Option<TokenCounts> = None, optional(Brief("", "as workload.tokens", Table));
+        /// Servers that count tokens begin with the lowest number, and interrupt the highest when their memory is full, as vLLM with
+        /// --scheduling-policy priority. Usual requests have 0. Higher: these wait longer.
+        "priority" => priority: u32 = 0, count(..=1_000), "0";
+    }
+}
+
+impl RequestKind {
+    pub(super) fn share(&self) -> f64 {
+        f64::from(self.share_ppm) / f64::from(ALL_PPM)
     }
 }
 
@@ -43,7 +54,7 @@ fn names(kinds: &[RequestKind]) -> impl Iterator<Item = &str> {
 /// Mean service time of what arrives, if usual requests take so long [ns].
 pub(super) fn mean_ns(kinds: &[RequestKind], usual_ns: f64) -> f64 {
     let more_ns = |kind: &RequestKind| {
-        f64::from(kind.share_ppm) / f64::from(ALL_PPM) * (kind.service.mean_ns() - usual_ns)
+        kind.share() * kind.service.as_ref().map_or(0.0, |own| own.mean_ns() - usual_ns)
     };
     kinds.iter().map(more_ns).fold(usual_ns, |sum, ns| sum + ns)
 }
@@ -66,7 +77,7 @@ impl Scenario {
 
     /// Whether the work of an attempt depends on what only its load balancer knows: its kind, or its connection.
     pub fn nodes_state_work(&self) -> bool {
-        !self.requests.is_empty() || self.has_handshakes()
+        !self.requests.is_empty() && self.workload.tokens.is_none() || self.has_handshakes()
     }
 
     pub(super) fn check_requests(&self, checker: &mut Checker) {
@@ -82,6 +93,14 @@ impl Scenario {
             let message = "nobody sends these; help: write share = 0.1, or closed_loop";
             let fine = kind.share_ppm > 0 || kind.closed_loop.is_some();
             checker.check(fine, &key, &[&format!("{key}.share")], message);
+            let (fine, message) = if self.workload.tokens.is_some() {
+                let message = "servers count tokens; help: write tokens = { prompt = 4000, output = 500 }, and no `service`";
+                (kind.tokens.is_some() && kind.service.is_none(), message)
+            } else {
+                let message = "no server counts tokens; help: write service.exponential.mean = \"1s\", and neither `tokens` nor `priority`";
+                (kind.service.is_some() && kind.tokens.is_none() && kind.priority == 0, message)
+            };
+            checker.check(fine, &key, &["workload"], message);
         }
         let shares: u64 = self.requests.iter().map(|kind| u64::from(kind.share_ppm)).sum();
         let message = "their shares are more than all requests; allowed: 1 together";
@@ -90,7 +109,7 @@ impl Scenario {
             "the trace states how long requests take; help: leave `service` out of the trace";
         let fine = self.requests.is_empty() || !self.workload.states_service();
         checker.check(fine, "requests", &[], message);
-        let message = "[[requests]] and `handshake` are not possible yet where servers remember keys or count tokens; \
+        let message = "`handshake`, and [[requests]] with a `service`, are not possible yet where servers have a memory; \
                        help: take them out, or `memory`";
         checker.check(!self.nodes_state_work() || !self.has_memory(), "servers", &[], message);
     }

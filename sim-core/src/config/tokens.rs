@@ -1,10 +1,10 @@
 //! `[servers.N.tokens]` and `workload.tokens`: servers of a language model, whose time follows from the tokens.
 
-use super::{Avoid, Conduct, OnNoServer, Scenario, ServerGroup, WorkloadConfig};
+use super::{Avoid, Conduct, OnNoServer, RequestKind, Scenario, ServerGroup, WorkloadConfig};
 use crate::document::prelude::*;
 use crate::model::distribution::{ServiceDistribution, ServiceSampler};
 use crate::model::distribution_settings::Moments;
-use crate::model::key_parts::{KeyParts, KeysConfig, RecordedPrompt};
+use crate::model::key_parts::{KeyParts, KeysConfig, PromptKind, RecordedPrompt};
 use crate::policy::view::sets::ZoneRule;
 
 settings! {
@@ -85,22 +85,43 @@ impl WorkloadConfig {
         let before = sessions.and_then(|sessions| sessions.requests).map_or(0.0, |mean| mean - 1.0);
         before * (f64::from(prompt) + f64::from(output))
     }
-
-    pub(super) fn key_parts(&self) -> KeyParts {
-        let has_history = self.sessions.is_some_and(|sessions| sessions.history);
-        KeyParts::new(self.keys.as_ref(), self.tokens.map(TokenCounts::samplers), has_history)
-    }
 }
 
 impl Scenario {
+    pub(super) fn key_parts(&self) -> KeyParts {
+        let WorkloadConfig { sessions, keys, tokens, .. } = &self.workload;
+        let has_history = sessions.is_some_and(|sessions| sessions.history);
+        let mut parts =
+            KeyParts::new(keys.as_ref(), tokens.map(TokenCounts::samplers), has_history);
+        let own = |kind: &RequestKind| {
+            Some(PromptKind { lengths: kind.tokens?.samplers(), priority: kind.priority })
+        };
+        parts.kinds = self.requests.iter().filter_map(own).collect();
+        parts
+    }
+
     /// Requests that a server of a language model serves a second if any server gets any of them, and as many are in service as
     /// fit into its memory.
     pub(super) fn answers_per_s(&self, group: &ServerGroup, tokens: &TokensConfig) -> f64 {
-        let WorkloadConfig { tokens: counts, keys, .. } = &self.workload;
-        let TokenCounts { prompt, output, .. } = counts.unwrap_or_default();
+        let [common, said, _] = self.workload.needed();
+        let busy_ns = |counts: Option<TokenCounts>, before| {
+            self.busy_ns(group, tokens, counts.unwrap_or_default(), before)
+        };
+        let usual_ns = busy_ns(self.workload.tokens, [common, said]);
+        let more_ns =
+            |kind: &RequestKind| kind.share() * (busy_ns(kind.tokens, [0.0; 2]) - usual_ns);
+        group.speed * 1e9 / self.requests.iter().map(more_ns).fold(usual_ns, |sum, ns| sum + ns)
+    }
+
+    /// The time of such a server that a request takes [ns]. Its prompt follows what is common and what was said.
+    fn busy_ns(
+        &self,
+        group: &ServerGroup,
+        tokens: &TokensConfig,
+        TokenCounts { prompt, output, .. }: TokenCounts,
+        [common, said]: [f64; 2],
+    ) -> f64 {
         let [own, output] = [prompt, output].map(f64::from);
-        let common = keys.as_ref().map_or(0, KeysConfig::size) as f64;
-        let said = self.workload.said();
         let unshared = own + said + self.missing_share() * common;
         // Who had the last question remembers what was said.
         let read = unshared - said / f64::from(self.configured_count()).max(1.0);
@@ -115,7 +136,7 @@ impl Scenario {
         // Where they are apart, the slower part decides.
         let readers = f64::from(self.prefill_servers) / f64::from(self.configured_count());
         let apart_ns = (reading_ns / readers).max(writing_ns / (1.0 - readers));
-        group.speed * 1e9 / if readers > 0.0 { apart_ns } else { reading_ns + writing_ns }
+        if readers > 0.0 { apart_ns } else { reading_ns + writing_ns }
     }
 
     /// How long a server that does nothing else takes for an answer [ns].
@@ -168,6 +189,8 @@ impl Scenario {
         let TokenCounts { prompt, output, .. } = self.workload.tokens.unwrap_or_default();
         let common = self.workload.keys.as_ref().map_or(0, KeysConfig::size);
         let whole = common + self.workload.said() as u64 + u64::from(prompt) + u64::from(output);
+        let of_kinds = self.requests.iter().filter_map(|kind| kind.tokens);
+        let whole = of_kinds.map(|own| u64::from(own.prompt + own.output)).fold(whole, u64::max);
         for (number, group) in self.servers.iter().enumerate() {
             let Some(tokens) = group.conduct.tokens else { continue };
             let message = "is no time for a step; allowed: 1us to 10s";
@@ -176,7 +199,7 @@ impl Scenario {
             let fine = step.contains(&tokens.step_ns) && context.contains(&tokens.context_ns);
             checker.check(fine, &key, &[], message);
             let message = format_args!(
-                "is less than one prompt with its answer has; allowed: at least {whole}"
+                "one prompt with its answer does not fit into the memory of a server; allowed: a memory of at least {whole} tokens"
             );
             let memory = group.conduct.memory.as_ref();
             let fine = memory.is_none_or(|memory| memory.size >= whole);

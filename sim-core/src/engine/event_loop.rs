@@ -132,6 +132,9 @@ fn work(tick: &mut Tick<'_>, mut until_ns: Nanos) {
     };
     let (setup, ticks, mut nodes) = (&*setup, setup.ticks, nodes.aligned());
     until_ns = until_ns.min(clock.next_ns());
+    // The end of the run must find servers at its moment.
+    let may_end = setup.calls_its_end() && clock.now_ns() >= setup.window_end_ns;
+    let lead_ns = if may_end { 0 } else { events.lead_ns };
     loop {
         let end_ns = ticks.start_ns(events.next_tick);
         let start_ns = end_ns.wrapping_sub(ticks.tick_ns);
@@ -148,7 +151,7 @@ fn work(tick: &mut Tick<'_>, mut until_ns: Nanos) {
             let call = events.calls.front();
             let own_ns = call.map_or(events.own.0, |(call, _)| call.at_ns.min(events.own.0));
             let (server_ns, at_ns) = (sent_ns.min(due_ns), answer_ns.min(own_ns));
-            if server_ns < limit_ns && server_ns < at_ns.saturating_add(events.lead_ns) {
+            if server_ns < limit_ns && server_ns < at_ns.saturating_add(lead_ns) {
                 // Events at servers come before arrivals of the same moment.
                 let has_events = if sent_ns < due_ns {
                     servers.receive(setup, start_ns, &outbox.take_first(), responses)
@@ -186,7 +189,9 @@ fn work(tick: &mut Tick<'_>, mut until_ns: Nanos) {
                     responses: std::slice::from_ref(responses),
                 };
                 let node = (id, nodes.one(id as usize));
-                if single::handle(&shared, node, worker, (at_ns, event)) {
+                if single::handle(&shared, node, worker, (at_ns, event))
+                    || may_end && nodes.meters[id as usize].is_done()
+                {
                     until_ns = until_ns.min(clock.call_control(at_ns));
                 }
                 if matches!(event, NodeEvent::Own) {

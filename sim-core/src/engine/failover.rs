@@ -32,13 +32,10 @@ pub fn run(tick: &mut Tick<'_>) {
             Destination::At(other) => other,
             nowhere => {
                 let outcome = miss(setup, &mut nodes.meters[node as usize], arrival.at_ns, nowhere);
-                workers[0].kinds.record(
-                    setup,
-                    (arrival.demand, None),
-                    arrival.at_ns..arrival.at_ns,
-                    outcome,
-                );
-                let ended = setup.callers.map(|_| (arrival.at_ns, arrival.session, outcome));
+                let Arrival { at_ns, demand, key, session } = arrival;
+                let demand = setup.demand_of(demand, key, session, None);
+                workers[0].kinds.record(setup, (demand, None), at_ns..at_ns, outcome);
+                let ended = setup.callers.map(|_| (at_ns, session, outcome));
                 workers[0].ended.extend(ended);
                 continue;
             }

@@ -154,6 +154,9 @@ pub fn collect(world: &mut World) -> RunResult {
                 arrived_ns..result.end_ns,
                 Outcome::InFlight,
             );
+            if setup.parts.counts_tokens() && setup.window().contains(&arrived_ns) {
+                workers[0].tokens.wait(&setup, demand, result.end_ns - arrived_ns);
+            }
         }
         if health.is_running {
             view.count_pool(&mut connections);
@@ -173,11 +176,8 @@ pub fn collect(world: &mut World) -> RunResult {
     for worker in &workers {
         on_their_way += worker.outbox.pending().count() as u64;
         result.latency.merge(&worker.latency[1]);
-        result.first_token.merge(&worker.tokens.first_token);
-        result.token_gap.merge(&worker.tokens.token_gap);
-        result.output_tokens += worker.tokens.output_tokens;
-        result.late += worker.tokens.late;
         worker.kinds.add_to(result);
+        worker.tokens.add_to(result);
     }
     assemble(&setup, observations, &meters, on_their_way)
 }

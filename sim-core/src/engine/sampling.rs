@@ -5,15 +5,19 @@ use super::observations::Observed;
 use super::outcome::sent_requests;
 use super::state::{Run, Tick};
 use crate::base::ids::ServerId;
-use crate::node::counters::recent_of;
+use crate::node::counters::{NodeCounters, recent_of};
 use crate::server::{Servers, Snapshot};
 
 pub fn run(tick: &mut Tick<'_>, quantum: u64) -> u64 {
     sample(tick, quantum);
-    let Run { setup, observations, .. } = &*tick.run;
+    let Run { setup, clock, observations, .. } = &*tick.run;
     let start = setup.ticks.quantum_from(setup.window_start_ns);
-    // After the window, the run may end on every boundary.
-    let end = setup.ticks.quantum_from(setup.window_end_ns).max(quantum + 1);
+    let is_awaited = setup.calls_its_end()
+        && clock.now_ns() >= setup.window_end_ns
+        && !tick.nodes.meters.iter().all(NodeCounters::is_done);
+    // Otherwise the run may end on every boundary after the window.
+    let end_ns = if is_awaited { setup.limit_ns } else { setup.window_end_ns };
+    let end = setup.ticks.quantum_from(end_ns).max(quantum + 1);
     let edge = if start > quantum { start.min(end) } else { end };
     let next = |every: u64| (quantum + 1).next_multiple_of(every);
     let frame = observations.recorder.as_ref().map_or(u64::MAX, |recorder| next(recorder.quanta));

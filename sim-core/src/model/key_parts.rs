@@ -29,12 +29,13 @@ settings! {
 const HOT_EXPONENT: f64 = 1.5;
 
 impl KeysConfig {
-    /// The same keys, and one gets four in ten requests: as a file has it.
-    pub fn hot(&self) -> String {
+    /// The same keys, and one gets four in ten requests: as a file has it. `None`: one gets all.
+    pub fn hot(&self) -> Option<String> {
         let popularity =
             Popularity::Zipf { count: self.popularity.count(), exponent: HOT_EXPONENT };
         let mut hot = Self { popularity, ..self.clone() };
-        Written::Table(Keys::written(|keys| hot.keys(keys))).to_string()
+        let written = Written::Table(Keys::written(|keys| hot.keys(keys)));
+        (self.popularity.count() > 1).then(|| written.to_string())
     }
 
     /// Of all parts of a key.
@@ -76,7 +77,15 @@ pub struct RecordedPrompt {
 
 pub const BLOCK: u32 = 512;
 
-/// What requests ask for, by their demand bits: the upper half is the key, the lower one the number of a recorded prompt.
+/// As [`crate::config::RequestKind`], where servers count tokens.
+#[derive(Clone, Debug)]
+pub struct PromptKind {
+    pub lengths: [ServiceSampler; 2],
+    pub priority: u32,
+}
+
+/// What requests ask for, by their demand bits: the upper half is the key, the lower one the number of a recorded prompt. The highest keys
+/// stand for the kinds of requests.
 #[derive(Clone, Debug)]
 pub struct KeyParts {
     /// Of every key, the general ones first.
@@ -87,6 +96,7 @@ pub struct KeyParts {
     has_history: bool,
     /// The prompts of a trace.
     pub recorded: Arc<[RecordedPrompt]>,
+    pub kinds: Vec<PromptKind>,
 }
 
 impl KeyParts {
@@ -99,18 +109,38 @@ impl KeyParts {
         let parts = config.map(|keys| keys.parts.clone()).unwrap_or_default();
         let is_plain = parts.is_empty() && lengths.is_none();
         let common = if is_plain { vec![KeyPart::default()] } else { parts };
-        Self { common, lengths, has_history, recorded: Arc::default() }
+        Self { common, lengths, has_history, recorded: Arc::default(), kinds: Vec::new() }
+    }
+
+    /// `None`: a usual request.
+    pub fn kind(&self, demand: u64) -> Option<usize> {
+        Some((!demand >> 32) as usize).filter(|kind| *kind < self.kinds.len())
+    }
+
+    /// The demand bits of a request of this kind; after the last one come the usual requests.
+    pub const fn as_kind(&self, demand: u64, kind: usize) -> u64 {
+        if kind < self.kinds.len() { !(kind as u64) << 32 | demand & !(!0 << 32) } else { demand }
+    }
+
+    pub fn priority(&self, demand: u64) -> u32 {
+        self.kind(demand).map_or(0, |kind| self.kinds[kind].priority)
+    }
+
+    /// Bits that are the same for all questions of a conversation.
+    pub const fn conversation(&self, demand: u64) -> u64 {
+        if self.has_history { demand & !SAID } else { demand }
     }
 
     /// Name and size of each part that others may have too, the general ones first.
     pub fn of(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
-        let key = demand >> 32;
-        let common = self.common.iter().enumerate().map(move |(number, part)| {
+        let (key, is_usual) = (demand >> 32, self.kind(demand).is_none());
+        let common = if is_usual { &self.common[..] } else { &[] };
+        let common = common.iter().enumerate().map(move |(number, part)| {
             (((number as u64) << 32) | (key / part.shared_by), part.size)
         });
         let others = match self.recorded(demand) {
             Some(prompt) => prompt.blocks.len() as u64,
-            None if self.has_history => demand & SAID,
+            None if self.has_history && is_usual => demand & SAID,
             None => 0,
         };
         common.chain((0..others).map(move |number| self.part(demand, number)))
@@ -122,13 +152,12 @@ impl KeyParts {
             let rest = prompt.saturating_sub(number as u32 * BLOCK);
             return (blocks[number as usize], rest.min(BLOCK));
         }
-        let [question, answer] = self.tokens_of(demand & !SAID | number & !1);
-        let size = if number.is_multiple_of(2) { question } else { answer };
+        let size = self.length(demand & !SAID | number & !1, !number.is_multiple_of(2));
         (mix(demand & !SAID | number), size as u32)
     }
 
     fn recorded(&self, demand: u64) -> Option<&RecordedPrompt> {
-        self.recorded.get(demand as u32 as usize)
+        self.recorded.get(demand as u32 as usize).filter(|_| self.kind(demand).is_none())
     }
 
     /// Of all these parts.
@@ -142,8 +171,16 @@ impl KeyParts {
             let own = if blocks.is_empty() { *prompt } else { 0 };
             return [own, *output].map(f64::from);
         }
-        let Some([prompt, output]) = &self.lengths else { return [0.0; 2] };
-        [prompt.sample_ns(mix(demand)).round(), output.sample_ns(mix(!demand)).round().max(1.0)]
+        [false, true].map(|of_answer| self.length(demand, of_answer))
+    }
+
+    fn length(&self, demand: u64, of_answer: bool) -> f64 {
+        let of_kind = self.kind(demand).map(|kind| &self.kinds[kind].lengths);
+        match of_kind.or(self.lengths.as_ref()) {
+            Some([_, output]) if of_answer => output.sample_ns(mix(!demand)).round().max(1.0),
+            Some([prompt, _]) => prompt.sample_ns(mix(demand)).round(),
+            None => 0.0,
+        }
     }
 
     pub const fn counts_tokens(&self) -> bool {
@@ -168,9 +205,9 @@ pub struct Conversation {
 }
 
 impl Conversation {
-    /// `bits`: any.
-    pub const fn new(bits: u64) -> Self {
-        Self { next: bits & !(SAID << 32) }
+    /// `bits`: any. `earlier`: questions that have been answered.
+    pub const fn new(bits: u64, earlier: u64) -> Self {
+        Self { next: bits & !(SAID << 32) | ((2 * earlier) & SAID) << 32 }
     }
 
     pub const fn ask(&mut self) -> u64 {
@@ -200,7 +237,7 @@ mod tests {
             for memory in &mut memories {
                 memory.keep(&limits, &parts, 0, 0);
             }
-            let mut conversation = Conversation::new(u64::from(u32::MAX) << 32);
+            let mut conversation = Conversation::new(u64::from(u32::MAX) << 32, 0);
             let mut sums = [0, 0];
             for turn in 0..5 {
                 let (memory, question) = (&mut memories[turn % servers], conversation.ask() >> 32);

@@ -115,9 +115,9 @@ pub struct RunResult {
     /// The shortest latency of a measured request that had not ended with the run [ns]: figures from there on are lower
     /// bounds.
     pub unfinished_ns: Option<Nanos>,
-    /// Of measured requests with a good answer, where servers count tokens: time to the first token.
+    /// Of the same requests, where servers count tokens: time to the first token, or the latency of those without an answer.
     pub first_token: LatencyTable,
-    /// Of the same: mean time between two tokens.
+    /// Of those with a good answer: mean time between two tokens.
     pub token_gap: LatencyTable,
     /// Tokens of their answers.
     pub output_tokens: u64,
@@ -166,6 +166,7 @@ pub struct KindResult {
     pub measured: Counts,
     pub latency: LatencyTable,
     pub latency_sum_ns: u128,
+    pub first_token: LatencyTable,
 }
 
 /// How requests were spread over the servers that took new ones, from samples in the measurement window.

@@ -114,18 +114,37 @@ pub type EndedCall = (Nanos, Session, Outcome);
 /// As in [`crate::model::result::RunResult`].
 #[derive(Debug, Default)]
 pub struct TokenTimes {
-    pub first_token: LatencyTable,
-    pub token_gap: LatencyTable,
-    pub output_tokens: u64,
-    pub late: u64,
+    /// By kind.
+    first_token: Vec<LatencyTable>,
+    token_gap: LatencyTable,
+    output_tokens: u64,
+    late: u64,
 }
 
 impl TokenTimes {
+    /// A client has waited so long: for the first token of its answer, or in vain.
+    #[cold]
+    pub fn wait(&mut self, setup: &Setup, demand: u64, waited_ns: Nanos) {
+        self.first_token.resize_with(setup.kinds.len(), LatencyTable::default);
+        self.first_token[setup.parts.kind(demand).unwrap_or(setup.kinds.len() - 1)]
+            .record(waited_ns);
+    }
+
+    pub fn add_to(&self, result: &mut RunResult) {
+        self.first_token.iter().for_each(|own| result.first_token.merge(own));
+        for (kind, own) in result.kinds.iter_mut().zip(&self.first_token) {
+            kind.first_token.merge(own);
+        }
+        result.token_gap.merge(&self.token_gap);
+        result.output_tokens += self.output_tokens;
+        result.late += self.late;
+    }
+
     /// An answer took `latency_ns`, and `writing_ns` from its first token on.
     pub fn record(&mut self, setup: &Setup, demand: u64, [latency_ns, writing_ns]: [Nanos; 2]) {
         let [_, output] = setup.parts.tokens_of(demand);
         let first_token_ns = latency_ns.saturating_sub(writing_ns);
-        self.first_token.record(first_token_ns);
+        self.wait(setup, demand, first_token_ns);
         let gap_ns = (output > 1.0).then(|| (writing_ns as f64 / (output - 1.0)) as Nanos);
         if let Some(gap_ns) = gap_ns {
             self.token_gap.record(gap_ns);
@@ -134,7 +153,7 @@ impl TokenTimes {
             setup.workload.goals.unwrap_or_default();
         let is_late = first.is_some_and(|goal_ns| first_token_ns > goal_ns)
             || gap.zip(gap_ns).is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
-        self.late += u64::from(is_late);
+        self.late += u64::from(is_late && setup.parts.kind(demand).is_none());
         self.output_tokens += output as u64;
     }
 }
@@ -161,7 +180,7 @@ impl KindCounters {
     #[cold]
     fn add(&mut self, setup: &Setup, kind: usize, latency_ns: Nanos, outcome: Outcome) {
         self.0.resize_with(setup.kinds.len(), KindResult::default);
-        let KindResult { measured, latency, latency_sum_ns } = &mut self.0[kind];
+        let KindResult { measured, latency, latency_sum_ns, .. } = &mut self.0[kind];
         measured.arrived += 1;
         measured.by_outcome[outcome as usize] += 1;
         if outcome.has_latency() {

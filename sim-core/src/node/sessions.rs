@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::{Purpose, Rng, Stream, below};
+use crate::base::rng::{Purpose, Rng, Stream, below, mix};
 use crate::base::time::Nanos;
 use crate::base::ziggurat::unit;
 use crate::config::setup::Setup;
@@ -34,7 +34,11 @@ impl OpenSession {
             request.key = *self.key.get_or_insert(request.key);
         }
         if config.history {
-            let begun = || Conversation::new(request.demand);
+            // Those of clients that do not wait for their answers are under way when the run begins, each as far as a usual one is.
+            let is_old = self.session.earlier == 0 && config.count.is_some();
+            let goes_on = config.requests.filter(|_| is_old).map_or(0.0, |mean| 1.0 - mean.recip());
+            let earlier = || libm::log(unit(mix(request.demand))) / libm::log(goes_on);
+            let begun = || Conversation::new(request.demand, (earlier() as u32).into());
             request.demand = self.conversation.get_or_insert_with(begun).ask();
         }
         if config.requests.is_some_and(|requests| unit(stream.next_u64()) * requests < 1.0) {

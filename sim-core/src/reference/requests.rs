@@ -45,7 +45,7 @@ pub struct Sent {
 impl Request {
     pub fn new(setup: &Setup, arrival: &Arrival) -> Self {
         let Arrival { at_ns: arrived_ns, demand, key, session } = *arrival;
-        let demand = setup.demand_of(demand, key, session);
+        let demand = setup.demand_of(demand, key, session, None);
         let key = if setup.hashes_sessions { session.id() } else { key };
         Self { arrived_ns, demand, key, session, ..Self::default() }
     }

@@ -98,7 +98,7 @@ impl Figures {
         let behind = result.behind.iter().enumerate();
         let behind = behind.map(|(place, own)| Self::of(&scenario.to_run(place), own));
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
-            let KindResult { measured, latency, latency_sum_ns } =
+            let KindResult { measured, latency, latency_sum_ns, first_token } =
                 result.kinds.get(kind).cloned().unwrap_or_default();
             let unfinished_ns = result.unfinished_ns.filter(|_| measured.of(Outcome::InFlight) > 0);
             let own = RunResult {
@@ -106,6 +106,9 @@ impl Figures {
                 latency,
                 latency_sum_ns,
                 unfinished_ns,
+                first_token,
+                // Goals are for the usual requests.
+                late: if kind == scenario.requests.len() { result.late } else { 0 },
                 ..RunResult::default()
             };
             let mut metrics: Vec<_> =
@@ -141,7 +144,10 @@ impl Figures {
         let share = unfinished.zip(arrived).map_or(0.0, |(unfinished, all)| unfinished / all);
         match name {
             "latency_ms_mean" => share * waited_ms > UNSEEN_MOST * value,
-            _ => name.starts_with("latency_ms") && value >= waited_ms,
+            _ => {
+                (name.starts_with("latency_ms") || name.starts_with("first_token_ms"))
+                    && value >= waited_ms
+            }
         }
     }
 }
@@ -152,7 +158,7 @@ fn place(name: &str) -> Option<usize> {
 
 /// So many metrics, from the first on, are known of each kind of requests: how they ended, and when.
 fn of_kinds() -> usize {
-    place(UNFINISHED[0]).expect("a metric") + 1
+    place("first_token_ms_p99").expect("a metric") + 1
 }
 
 /// Where the value of a metric is in [`Figures`].

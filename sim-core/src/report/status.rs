@@ -4,7 +4,7 @@ use super::results::Point;
 use super::stability::{BUSY, Verdict};
 use crate::base::time::seconds;
 use crate::config::{
-    Avoid, Balancer, Fault, FaultKind, HealthConfig, PRESETS, PolicyConfig, Scenario, ServerGroup,
+    Avoid, Balancer, Fault, FaultKind, HealthConfig, PolicyConfig, Scenario, ServerGroup, USUAL,
 };
 use crate::messages::load_signal::Listeners;
 use crate::model::result::{Counts, Outcome};
@@ -36,7 +36,7 @@ impl Cause {
     const RETRY_STORM: Self = Self("retry storm", "retries make more work than the servers can do: `workload.retries.budget = 0.2` limits them");
     const HEDGING: Self = Self("hedging", "hedges make more work than the servers can do: a lower `workload.hedge.budget` limits them");
     const BACKLOG: Self = Self("", "requests pile up at servers that get more work than they can do");
-    const FORGETFUL: Self = Self("servers remember little", "a policy that follows prompts or keys helps, such as `llm_d_affinity` or `ring_hash`, or sticky sessions");
+    const FORGETFUL: Self = Self("servers remember little", "a policy that follows prompts or keys may help, or sticky sessions: `lbsim run` compares those in `policy`");
     const FULL_ZONE: Self = Self("a full zone", "one zone is full while others have room: other rules between zones share it, see docs/zones.md");
     const TOO_FEW_SERVERS: Self = Self("too few servers at times", "at times more work comes than the servers can do: more servers help, longer queues only add waits");
     const UNEVEN_LOAD: Self = Self("uneven load", "some servers are full while others have room: weights, or a selection by load, share it");
@@ -262,31 +262,17 @@ impl Point {
                 "while one server has many more requests than another, all of them go where least are, whoever knows the prompt: \
                  take out sooner what hangs, or raise `difference`"
             }
-            _ if let Some(own) = self.follower().filter(|_| !needs.prompts) => {
-                &format!("a policy that follows prompts or keys helps, such as `{own}`")
-            }
             _ => otherwise,
         };
         format!("servers remember little: {percent} % of {what} read again; {helps}")
     }
 
-    /// A policy of the same system that follows prompts.
-    fn follower(&self) -> Option<&'static str> {
-        let (system, _) = self.config().system()?;
-        let follows =
-            |name: &&str| PolicyConfig::called(name).is_some_and(|own| own.needs().prompts);
-        PRESETS
-            .iter()
-            .map(|own| own.name)
-            .filter(|name| name.starts_with(system.name))
-            .find(follows)
-    }
-
-    /// Share of the answers that do not keep `workload.goals`; `None` without any.
+    /// Share of the usual requests that get no answer that keeps `workload.goals`; `None` without any.
     pub fn late_share(&self) -> Option<f64> {
         let window = self.scenario.workload.goals.map(|_| self.scenario.window())?;
-        let in_time = self.mean("goodput_per_s")? * seconds(window.end - window.start);
-        Some(1.0 - in_time / self.mean("ok")?)
+        let mean = |name: &str| self.mean(&format!("{USUAL}.{name}")).or_else(|| self.mean(name));
+        let in_time = mean("goodput_per_s")? * seconds(window.end - window.start);
+        Some((1.0 - in_time / mean("arrived")?).max(0.0))
     }
 
     /// How many requests load balancers together give a server at once, if they leave it idle.

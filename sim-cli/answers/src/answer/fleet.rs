@@ -5,6 +5,7 @@ use sim_core::config::{
     Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup, StickyBy,
 };
 use sim_core::document::one_of::Alternatives;
+use sim_core::model::distribution::ServiceDistribution;
 use sim_core::report::memory;
 
 use super::layers;
@@ -125,12 +126,24 @@ fn block(label: &str, lines: impl IntoIterator<Item = String>) -> String {
 }
 
 /// A kind of requests, and who sends them.
-fn kind(RequestKind { name, share_ppm, closed_loop, service }: &RequestKind) -> String {
+fn kind(
+    RequestKind { name, share_ppm, closed_loop, service, tokens, priority }: &RequestKind,
+) -> String {
     let share = (*share_ppm > 0).then(|| format!("{} % of the load", f64::from(*share_ppm) / 1e4));
     let clients =
         closed_loop.as_ref().map(|own| counted(own.clients.into(), "client") + " beside the load");
     let whose = share.into_iter().chain(clients).collect::<Vec<_>>().join(" and ");
-    format!("{name}: {whose}, service {} on average", rounded(service.mean_ns()))
+    let takes = match tokens {
+        Some(own) => format!(
+            "prompts of {} tokens, answers of {}, priority {priority}",
+            own.prompt, own.output
+        ),
+        None => format!(
+            "service {} on average",
+            rounded(service.as_ref().map_or(0.0, ServiceDistribution::mean_ns))
+        ),
+    };
+    format!("{name}: {whose}, {takes}")
 }
 
 /// What a server remembers, and what it takes longer if it does not.

@@ -42,21 +42,18 @@ pub fn text(results: &Results, skipped: &[SkippedLines]) -> String {
         }
     }
     lines.extend(end_of_trace(&points[0]));
-    lines.extend(young_chats(scenario));
+    lines.extend(cold_chats(scenario));
     let skipped = skipped.iter().filter(|trace| trace.is_news());
     lines.extend(skipped.map(|trace| format!("trace {trace}\n")));
     lines.concat()
 }
 
-/// Chats begin empty, and their prompts are as long as usual only after the time that two of them last.
-fn young_chats(scenario: &Scenario) -> Option<String> {
-    let requests = scenario.workload.sessions.filter(|sessions| sessions.history)?.requests?;
-    let lasts_s = scenario.session_count() * requests / scenario.arrivals_per_s();
-    (seconds(scenario.warmup_ns) < 2.0 * lasts_s).then(|| {
-        format!(
-            "these figures are too good: chats begin empty, and one lasts {lasts_s:.0} s. Set warmup = \"{:.0}s\", and a duration beyond it\n",
-            (2.0 * lasts_s).ceil()
-        )
+/// Chats are under way when a run begins, and no server knows them yet.
+fn cold_chats(scenario: &Scenario) -> Option<String> {
+    scenario.workload.sessions.filter(|sessions| sessions.history)?;
+    let fills_s = (3.0 * scenario.session_count() / scenario.arrivals_per_s()).ceil();
+    (seconds(scenario.warmup_ns) < fills_s).then(|| {
+        format!("these figures are too bad: servers begin without the chats. Set warmup = \"{fills_s}s\", and a duration beyond it\n")
     })
 }
 

@@ -16,7 +16,7 @@ use sim_core::report::{METRICS, Metric, Point, Results, needs_steady_state};
 
 use super::expect::Check;
 use super::{fleet, layers, limits};
-use crate::comparison::{Judge, POLICY, compare};
+use crate::comparison::{Judge, LATE_MOST, POLICY, compare};
 use crate::output::{self, chart, metrics, number};
 
 /// Stands after comparisons without faults: in an outage the worst may be best.
@@ -37,6 +37,7 @@ pub fn text(
     let points = &results.points;
     let scenario = &*points[0].scenario;
     let mut text = causes(results)
+        + &idle(results)
         + &sessions(results)
         + &scaling(results)
         + &measured(results)
@@ -71,6 +72,7 @@ pub fn text(
 
 pub fn notes(results: &Results, skipped: &[SkippedLines]) -> String {
     causes(results)
+        + &idle(results)
         + &sessions(results)
         + &scaling(results)
         + &warnings(results)
@@ -79,11 +81,52 @@ pub fn notes(results: &Results, skipped: &[SkippedLines]) -> String {
 
 /// Which policy is best, or how well the only one does.
 pub fn answer(results: &Results, judge: Judge) -> String {
+    let goal = goal(&results.points).unwrap_or_default();
     if let [point] = &results.points[..] {
-        return format!("{}: {}\n", point.policy, one(point, judge.0));
+        return format!("{goal}{}: {}\n", point.policy, one(point, judge.0));
     }
     let compared = compare(results, POLICY, judge);
-    compared.map_or_else(|error| error, |compared| compared.text(1, false))
+    goal + &compared.map_or_else(|error| error, |compared| compared.text(1, false))
+}
+
+/// Whether today's policy, the first, keeps `workload.goals`, and which others do.
+fn goal(points: &[Point]) -> Option<String> {
+    let (today, others) = points.split_first()?;
+    let keeps = |point: &Point| point.late_share().is_some_and(|late| late < LATE_MOST);
+    let in_time = |point: &Point| Some(format!("{:.1} %", 100.0 * (1.0 - point.late_share()?)));
+    let those = |kept: bool, title: &str| {
+        let those = others.iter().filter(|other| keeps(other) == kept);
+        let those =
+            those.filter_map(|other| Some(format!("{} ({})", other.policy, in_time(other)?)));
+        let those = those.collect::<Vec<_>>().join(", ");
+        if those.is_empty() { those } else { format!("; {title} {those}") }
+    };
+    let (does, others) = match (keeps(today), others.iter().any(keeps)) {
+        (true, _) => ("keeps", those(false, "it is missed by")),
+        (false, true) => ("misses", those(true, "it is kept by")),
+        (false, false) => ("misses", those(false, "so do")),
+    };
+    Some(format!(
+        "{} {does} the goal: {} of the requests are answered in time{others}\n",
+        today.policy,
+        in_time(today)?
+    ))
+}
+
+/// Policies that leave GPUs idle.
+fn idle(results: &Results) -> String {
+    let idle = |point: &Point| {
+        let is_meant = point.scenario.workload.tokens.is_some() && point.config().needs().keys;
+        let idle = point.mean("idle_servers").filter(|idle| is_meant && *idle >= 1.0)?;
+        Some(format!("{idle:.0} under {}", point.policy))
+    };
+    let idle = results.points.iter().filter_map(idle).collect::<Vec<_>>().join(", ");
+    if idle.is_empty() {
+        return idle;
+    }
+    format!(
+        "servers that get no request, since prompts with the same beginning go to the same one: {idle}\n"
+    )
 }
 
 /// `answers 98.2 % of the requests, latency_ms_p99 304 ± 13 ms`

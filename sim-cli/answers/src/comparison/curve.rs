@@ -3,8 +3,8 @@
 use sim_core::config::keys::KEYS;
 use sim_core::report::stability::Verdict;
 
-use super::TRAFFIC;
 use super::ranking::{Alternative, Setting};
+use super::{LATE_MOST, TRAFFIC};
 
 /// A metric keeps its level up to this difference [%].
 const LEVEL_PERCENT: f64 = 5.0;
@@ -56,12 +56,15 @@ impl Setting<'_> {
         // Failures of servers cost requests whatever their number.
         let is_well = |step: &&Alternative<'_>| {
             let is_stable = step.point.verdict() == Some(Verdict::Stable);
-            is_stable || (!step.point.scenario.is_calm() && step.finding() != "not_ranked")
+            !step.misses_goal()
+                && (is_stable || !step.point.scenario.is_calm() && step.finding() != "not_ranked")
         };
         if !is_well(&steps[0]) {
             return (!steps.iter().any(is_well)).then_some(Curve { amount, steps, kept: 0 });
         }
-        let others = steps[1..].iter().take_while(|step| step.keeps_level_of(steps[0]));
+        let others = steps[1..]
+            .iter()
+            .take_while(|step| step.keeps_level_of(steps[0]) && !step.misses_goal());
         let kept = 1 + others.count();
         Some(Curve { amount, steps, kept })
     }
@@ -73,6 +76,10 @@ impl Alternative<'_> {
         let is_part = |letter: char| letter.is_ascii_digit() || ".-+eE_".contains(letter);
         let end = self.name.find(|letter| !is_part(letter)).unwrap_or(self.name.len());
         self.name[..end].parse().ok()
+    }
+
+    pub fn misses_goal(&self) -> bool {
+        self.point.late_share().is_some_and(|late| late >= LATE_MOST)
     }
 
     fn keeps_level_of(&self, first: &Self) -> bool {

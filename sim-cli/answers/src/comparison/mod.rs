@@ -14,5 +14,8 @@ pub use rule::judge;
 pub use rule::{FIRST_TOKEN, Judge, METRIC, judge_named, judge_of, usual};
 pub use text::LEGEND;
 
+/// A goal is kept if a smaller share of the requests misses it.
+pub const LATE_MOST: f64 = 0.01;
+
 /// The axis of `lbsim compare --traffic`: so many times the usual load.
 pub const TRAFFIC: &str = "traffic";

@@ -91,9 +91,13 @@ pub fn judge_of(results: &Results, named: &[&'static Metric]) -> Judge {
     judge(&named.iter().copied().chain(own).collect::<Vec<_>>())
 }
 
-/// What people wait for: of a language model the first token.
+/// What people wait for: of a language model the first token, and not that of batch jobs.
 pub const fn usual(scenario: &Scenario) -> &'static str {
-    if scenario.workload.tokens.is_some() { FIRST_TOKEN } else { METRIC }
+    match (scenario.workload.tokens, scenario.requests.is_empty()) {
+        (None, _) => METRIC,
+        (_, true) => FIRST_TOKEN,
+        (_, false) => "usual.first_token_ms_p99",
+    }
 }
 
 pub fn judge_named(name: &str, scenario: &Scenario) -> Result<Judge, String> {

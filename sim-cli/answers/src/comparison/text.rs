@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use sim_core::base::statistics::Interval;
 use sim_core::base::statistics::ranking::Direction;
-use sim_core::base::text::unique;
+use sim_core::base::text::{LISTED_MOST, unique};
 use sim_core::report::stability::Verdict;
 
 use super::POLICY;
@@ -75,7 +75,14 @@ impl Comparison<'_> {
         let those = |finding: &str, text: &dyn Fn(&Alternative<'_>) -> String| {
             let found = ranked.iter().filter(|other| other.finding() == finding);
             let texts = found.map(|other| text(other)).filter(|text| !text.is_empty());
-            listed(&texts.collect::<Vec<_>>())
+            let mut texts: Vec<String> = texts.collect();
+            // The first policy is today's: a list that is cut off still names it.
+            let today = ranked.iter().find(|other| self.by == POLICY && other.point.index == 0);
+            let place = today.and_then(|today| texts.iter().position(|own| *own == text(today)));
+            if let Some(place) = place.filter(|place| *place >= LISTED_MOST) {
+                texts.swap(LISTED_MOST - 1, place);
+            }
+            listed(&texts)
         };
         let name = |other: &Alternative<'_>| other.name.clone();
         let best = those("best", &|other| self.axis() + &other.name);
@@ -169,8 +176,10 @@ impl Comparison<'_> {
             }
             _ => format!("{axis}{} is enough {}: {}", last.name, holds(first), value(last)),
         };
+        let other = "; another policy may keep the goal: `lbsim run` compares them";
+        let other = if first.misses_goal() && first.point.is_steady() { other } else { "" };
         match steps.get(*kept) {
-            Some(next) => format!("{level}; with {} it is {}", next.name, value(next)),
+            Some(next) => format!("{level}; with {} it is {}{other}", next.name, value(next)),
             None if is_load => level + ", the most that was tried",
             None => level + ", and fewer were not tried",
         }
@@ -287,7 +296,7 @@ fn remarks(alternative: &Alternative<'_>) -> Vec<String> {
     let failed = Some(point.failed() as u64).filter(|failed| *failed > 0);
     let costs = Some(costs.clone()).filter(|costs| !costs.is_empty());
     let failed = failed.map(|failed| format!("{} failed", number::counted(failed, "run")));
-    let late = point.late_share().filter(|late| *late >= 0.01 && unsteady.is_none());
+    let late = point.late_share().filter(|_| alternative.misses_goal() && unsteady.is_none());
     let late = late.map(|late| format!("{:.0} % miss the goal", 100.0 * late));
     let unsteady = unsteady.map(|verdict| verdict.to_string());
     [costs, unsteady, late, failed].into_iter().flatten().collect()

@@ -320,7 +320,7 @@ impl<'a> Fleet<'a> {
             ("{every}", Some(self.every(servers))),
             ("{never}", (!are_pods(self.system, first)).then(|| "never".to_owned())),
             ("{patience}", patience_ns.map(format_duration)),
-            ("\"{hot}\"", self.scenario.workload.keys.as_ref().map(KeysConfig::hot)),
+            ("\"{hot}\"", self.scenario.workload.keys.as_ref().and_then(KeysConfig::hot)),
         ]
     }
 

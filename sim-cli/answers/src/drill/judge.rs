@@ -64,7 +64,7 @@ pub struct Row {
 }
 
 impl Objective {
-    /// That of the scenario; by default it follows from how today's policy does while nothing happens.
+    /// That of the scenario; by default it follows from its goal, or from how today's policy does while nothing happens.
     pub fn new(given: &[Expectation], calm: &Point) -> Self {
         let bound = |metric: &str, comparison, bound| {
             let metric = metric.to_owned();
@@ -79,7 +79,8 @@ impl Objective {
         };
         let usual = usual(&calm.scenario);
         let bounds = if given.is_empty() {
-            vec![bound(ANSWERED, ">=", 1.0 - FAILED_MOST), bound(usual, "<=", slower_ms(usual))]
+            let most_ms = goal_ms(&calm.scenario).unwrap_or_else(|| slower_ms(usual));
+            vec![bound(ANSWERED, ">=", 1.0 - FAILED_MOST), bound(usual, "<=", most_ms)]
         } else {
             given.to_vec()
         };
@@ -176,7 +177,17 @@ impl Objective {
     pub fn harm(&self, point: &Point) -> f64 {
         let over = self.strain(point);
         (failed(point) - doomed(point)).max(0.0)
-            + if over > 1.0 { 0.01 * over.min(10.0) } else { 0.0 }
+            + if over > 1.0 { self.late(point).unwrap_or(0.01 * over.min(10.0)) } else { 0.0 }
+    }
+
+    /// Share of the requests whose first token comes too late. Once one in 100 is stuck, their p99 no longer tells how many are.
+    pub fn late(&self, point: &Point) -> Option<f64> {
+        point.scenario.workload.tokens?;
+        let late = |run: &RunResult| {
+            let usual = run.kinds.last().map_or(&run.first_token, |own| &own.first_token);
+            Some(usual.share_above((self.p99_ms * MILLISECOND as f64) as Nanos))
+        };
+        Some(point.estimate_of(late)?.mean)
     }
 
     /// Numbers of the rows, the one in which today's policy does worst first.
@@ -210,11 +221,18 @@ impl Objective {
         let text = |Expectation { metric, comparison, bound, .. }: &Expectation| match &metric[..] {
             ANSWERED => format!("at most {} of the requests fail", share(1.0 - bound)),
             METRIC => format!("p99 at most {}", ms(*bound)),
-            FIRST_TOKEN => format!("p99 to the first token at most {}", ms(*bound)),
+            first if first.strip_prefix("usual.").unwrap_or(first) == FIRST_TOKEN => {
+                format!("p99 to the first token at most {}", ms(*bound))
+            }
             metric => format!("{metric} {comparison} {bound}"),
         };
         self.bounds.iter().map(text).collect::<Vec<_>>().join(", ")
     }
+}
+
+/// How soon answers of a language model should begin.
+pub fn goal_ms(scenario: &Scenario) -> Option<f64> {
+    Some(scenario.workload.goals?.first_token_ns? as f64 / MILLISECOND as f64)
 }
 
 /// Whether so many requests fail whatever a load balancer does that a line is not refused for making it worse: that is a cost of it.

@@ -155,7 +155,7 @@ pub fn felt(drill: &Drill, point: &Point) -> String {
     });
     let slow = is_slower(drill.calm(), point).then(|| {
         let one = if fail.is_some() { "one" } else { "one request" };
-        let is_first = usual(&point.scenario) == FIRST_TOKEN;
+        let is_first = usual(&point.scenario).ends_with(FIRST_TOKEN);
         let what = if is_first { " for its first token" } else { "" };
         format!("{one} in 100 waits over {}{what} instead of {}", p99(point), p99(drill.calm()))
     });

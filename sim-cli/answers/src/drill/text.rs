@@ -177,10 +177,12 @@ pub fn figures(objective: &Objective, point: &Point) -> [String; 3] {
 pub fn legend(objective: &Objective, point: &Point) -> String {
     let own = if objective.is_given {
         ""
+    } else if judge::goal_ms(&point.scenario).is_some() {
+        " (the goal of the file; `[objective]` sets another)"
     } else {
         " (twice that of the calm fleet; `[objective]` sets another)"
     };
-    let is_first = usual(&point.scenario) == FIRST_TOKEN;
+    let is_first = usual(&point.scenario).ends_with(FIRST_TOKEN);
     let what = if is_first { "to the first token" } else { "of those answered" };
     let Scenario { behind, policies, .. } = &*point.scenario;
     let front = (!behind.is_empty()).then(|| {
@@ -303,6 +305,10 @@ fn changed(drill: &Drill, row: usize, policy: usize, sign: f64) -> String {
         let more_ns = (failed(changed) - failed(today)).abs() * counted_ns as f64;
         let longer = if sign > 0.0 { "longer" } else { "shorter" };
         return format!("{name}: the outage is {} {longer}", rounded(more_ns));
+    }
+    let late = |point| drill.objective.late(point).filter(|_| sign < 0.0 && !has_more);
+    if let (Some(old), Some(new)) = (late(today), late(changed)) {
+        return format!("{name}: {} begin too late instead of {}", share(new), share(old));
     }
     let figure = match () {
         () if has_more => 0,

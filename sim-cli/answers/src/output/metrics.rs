@@ -60,10 +60,11 @@ pub fn of_run(scenario: &Scenario, mean: impl Fn(&Metric) -> Option<f64>) -> Vec
 pub fn of_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric> {
     let kinds: Vec<_> = (0..scenario.policies.len()).map(|p| scenario.under(p)).collect();
     let used = FEATURES.iter().filter(move |(is_used, _)| kinds.iter().any(|s| is_used(s)));
-    let of_kind = |kind| {
-        ["success_rate", "latency_ms_p50", "latency_ms_p99"]
-            .map(|own| metric(&format!("{kind}.{own}")))
+    let of_kinds = match scenario.workload.tokens {
+        Some(_) => ["goodput_per_s", "first_token_ms_p50", "first_token_ms_p99"],
+        None => ["success_rate", "latency_ms_p50", "latency_ms_p99"],
     };
+    let of_kind = move |kind| of_kinds.map(|own| metric(&format!("{kind}.{own}")));
     used.flat_map(|(_, names)| all(names)).chain(scenario.kind_names().flat_map(of_kind).flatten())
 }
 

@@ -8,6 +8,7 @@ const EFFECTS = {
   heartbeat_delay: 'late with heartbeats', lie: 'reporting a false load',
   inconsistent: 'reporting impossible values',
   node_crash: 'down', node_leave: 'gone', node_join: 'new', partition: 'cut off', reconnect: 'closed',
+  bad_requests: 'refusing bad requests',
 };
 /** States of a server besides 0, serving, and 1, down. */
 const HANGING = 2, ABSENT = 3;

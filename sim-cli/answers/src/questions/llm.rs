@@ -1,5 +1,10 @@
 //! `lbsim new --llm`: a fleet that serves a language model, in the words of those who run one.
 
+use sim_core::base::time::seconds;
+use sim_core::config::{PolicyConfig, Scenario};
+use sim_core::document::units::parse_duration;
+
+use super::behind::NOTHING;
 use super::{Form, fill, value};
 
 /// Servers that were measured: what people call them, prompt tokens read a second, step, context and tokens in memory.
@@ -9,70 +14,124 @@ const MEASURED: [(&str, [&str; 4]); 2] = [
     ("llama-70b on 4 h100", ["11500/s", "21ms", "25us", "461376"]),
 ];
 
-/// What today's router is compared with.
-const OTHERS: [&str; 7] =
-    ["vllm", "sglang", "llm_d", "llm_d_affinity", "llm_d_precise", "dynamo", "ring_hash"];
+/// What today's router is compared with: each product as it is shipped, and its other ways.
+const OTHERS: [&str; 8] = [
+    "vllm",
+    "vllm_session",
+    "vllm_prefix_aware",
+    "sglang",
+    "llm_d",
+    "llm_d_affinity",
+    "llm_d_precise",
+    "dynamo",
+];
+/// A run waits so long for each token of the last answers, ten times what is usual [s].
+const TOKEN_S: f64 = 0.2;
 
-pub const FORM: Form<9> = Form { name: "llm", may_miss: &["policy", "nodes.count"], file };
+pub const FORM: Form<10> = Form { name: "llm", may_miss: &["policy", "nodes.count"], file };
+
+/// What the servers can do, and what they get.
+pub fn load(scenario: &Scenario) -> String {
+    let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
+    format!(
+        "if any server gets any prompt, they can do about {capacity:.1} requests/s, and get {:.0} % of that",
+        100.0 * rate / capacity
+    )
+}
+
+/// The two parts of `150 x 6000`; `None`: nothing.
+fn product<'a>(answer: &'a str, example: &str) -> Result<Option<(&'a str, &'a str)>, String> {
+    match answer.split_once(['x', '×']).map(|(count, each)| (count.trim(), each.trim())) {
+        _ if [NOTHING, "0"].contains(&answer) => Ok(None),
+        Some(("0", _) | (_, "0")) => Ok(None),
+        None => Err(format!("needs two parts, such as {example}; or write {NOTHING}")),
+        parts => Ok(parts),
+    }
+}
 
 /// The scenario file of these answers, or what is wrong with one.
-fn file(name: &str, answers: &[String; 9], rate: Option<f64>) -> Result<String, String> {
-    let [router, gateways, servers, requests, model, shared, prompt, output, goal] = answers;
+fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String, String> {
+    let [router, gateways, servers, requests, shared, prompt, output, chat, model, goal] = answers;
     let today = router.to_lowercase().replace([' ', '-'], "_");
+    if PolicyConfig::called(&today).is_none() {
+        let known = OTHERS.join(", ");
+        return Err(format!("is not known; write {known}, or another of `lbsim list systems`"));
+    }
+    if requests.contains('%') {
+        return Err(
+            "is a share, and what servers can do depends on the router; write a rate: 10/s".into(),
+        );
+    }
     let others = OTHERS.into_iter().filter(|other| *other != today);
     let policies: Vec<&str> = std::iter::once(&*today).chain(others).collect();
-    let [prefill, step, context, memory] = numbers(model)?;
-    let (documents, size) = shared.split_once(['x', '×']).ok_or(
-        "is no number and size, such as 150 x 6000; or 1 x 0 if they have nothing in common",
-    )?;
-    let has_common = size.trim() != "0";
-    // Each document is read several times.
-    let documents_read_s = documents.trim().parse::<f64>().unwrap_or(0.0) / rate.unwrap_or(10.0);
-    let warmup_s = (5.0 * documents_read_s).clamp(60.0, 600.0).ceil();
+    let (model, [prefill, step, context, memory]) = numbers(model)?;
+    let (shared, rate) = (product(shared, "150 x 6000")?, rate.unwrap_or(10.0));
+    // Without any, each prompt begins in its own way.
+    let (documents, size) = shared.unwrap_or(("1000000000", "1"));
+    // Each document is read several times, and each chat goes on.
+    let mut again_s = shared.and_then(|_| documents.parse::<f64>().ok()).unwrap_or(0.0) / rate;
+    let mut chats = String::new();
+    if let Some((questions, apart)) = product(chat, "8 x 30s")? {
+        let problem = |_| format!("{apart} is no time from one question to the next, such as 30s");
+        let apart_s = seconds(parse_duration(apart).map_err(problem)?);
+        let (count, questions) = ((rate * apart_s).ceil(), value(questions));
+        chats = format!(
+            "sessions = {{ count = {count}, requests = {questions}, history = true }} # chats that are open, and the questions of one\n"
+        );
+        again_s = again_s.max(apart_s);
+    }
+    let warmup_s = (5.0 * again_s).clamp(60.0, 600.0).ceil();
+    let drain_s = (TOKEN_S * output.parse::<f64>().unwrap_or(0.0)).max(60.0).ceil();
     let written = [
-        ("NAME", toml::Value::from(name).to_string()),
         ("DURATION", format!("\"{}s\"", warmup_s + 200.0)),
         ("WARMUP", format!("\"{warmup_s}s\"")),
+        ("DRAIN", format!("\"{drain_s}s\"")),
         ("POLICIES", toml::Value::from(policies).to_string()),
         ("GATEWAYS", value(gateways)),
-        ("MODEL", model.clone()),
         ("SERVERS", value(servers)),
-        ("PREFILL", value(&prefill)),
-        ("STEP", value(&step)),
-        ("CONTEXT", value(&context)),
-        ("MEMORY", value(&memory)),
+        ("PREFILL", value(prefill)),
+        ("STEP", value(step)),
+        ("CONTEXT", value(context)),
+        ("MEMORY", value(memory)),
         ("RATE", value(requests)),
         ("DOCUMENTS", value(documents)),
-        ("SHARED", value(if has_common { size } else { "1" })),
+        ("SHARED", value(size)),
         ("PROMPT", value(prompt)),
         ("OUTPUT", value(output)),
+        ("CHATS\n", chats),
         ("GOAL", value(goal)),
+        ("MODEL", model.to_owned()),
+        ("NAME", toml::Value::from(name).to_string()),
     ];
     Ok(fill(include_str!("llm.toml"), &written))
 }
 
-/// Of a known server, or as they are written.
-pub(super) fn numbers(model: &str) -> Result<[String; 4], String> {
+/// The name and the numbers of a known server; or where they come from, and as they are written.
+pub(super) fn numbers(model: &str) -> Result<(&str, [&str; 4]), String> {
     let plain = |text: &str| text.to_lowercase().replace([' ', '-', '_', 'x'], "");
     let mut meant = MEASURED.iter().filter(|(name, _)| plain(name).starts_with(&plain(model)));
-    if let (Some((_, numbers)), None) = (meant.next(), meant.next()) {
-        return Ok(numbers.map(str::to_owned));
+    if let (Some(known), None) = (meant.next(), meant.next()) {
+        return Ok(*known);
     }
-    let given = |key: &str| {
-        let pair = model.split(',').filter_map(|pair| pair.split_once('='));
-        let found = pair.into_iter().find(|(name, _)| name.trim() == key);
-        found.map(|(_, value)| value.trim().to_owned())
-    };
-    let names: Vec<&str> = MEASURED.iter().map(|(name, _)| *name).collect();
-    let known = names.join(", ");
-    let missing = format!(
-        "is not known; known: {known}; or write `config.json on 2 h100`, or prefill=...,step=...,memory=..."
-    );
-    let [prefill, step, memory] = ["prefill", "step", "memory"].map(given);
-    let context = given("context").unwrap_or_else(|| "40us".to_owned());
-    match (prefill, step, memory) {
-        (Some(prefill), Some(step), Some(memory)) => Ok([prefill, step, context, memory]),
-        _ => Err(missing),
+    if !model.contains('=') {
+        let known = MEASURED.map(|(name, _)| name).join(", ");
+        return Err(format!(
+            "is not known; known: {known}. For any other, download its config.json from Hugging Face and write \
+             'config.json on 2 h100', or what you have measured: prefill=15928/s,step=15.5ms,memory=320000"
+        ));
+    }
+    let (origin, pairs) = model.rsplit_once(": ").unwrap_or(("as measured", model));
+    let (keys, mut given) = (["prefill", "step", "context", "memory"], ["", "", "40us", ""]);
+    for pair in pairs.split(',') {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let place = keys.iter().position(|known| *known == key.trim());
+        given[place.ok_or(format!("`{key}` is none of {}", keys.join(", ")))?] = value.trim();
+    }
+    match given.iter().position(|value| value.is_empty()) {
+        Some(missing) => {
+            Err(format!("{}= is missing: docs/affinity.md says how to measure it", keys[missing]))
+        }
+        None => Ok((origin, given)),
     }
 }
 
@@ -82,25 +141,34 @@ mod tests {
 
     #[test]
     fn a_model_is_known_or_measured() {
-        assert_eq!(
-            numbers("Qwen3-32B on 2 x H100").map(|numbers| numbers[1].clone()),
-            Ok("15.5ms".into())
-        );
-        assert_eq!(numbers("qwen3-32b"), numbers("Qwen3-32B on 2 x H100"));
-        assert!(numbers("").is_err());
-        let own = numbers("prefill=9000/s, step=20ms, memory=100000").expect("all three");
+        assert_eq!(numbers("Qwen3-32B on 2 x H100"), Ok(MEASURED[0]));
+        assert_eq!(numbers("qwen3-32b"), Ok(MEASURED[0]));
+        let (_, own) = numbers("prefill=9000/s, step=20ms, memory=100000").expect("all three");
         assert_eq!(own, ["9000/s", "20ms", "40us", "100000"]);
-        assert!(numbers("gpt-oss").expect_err("unknown").contains("qwen3-32b on 2 h100"));
-        let answers = FORM.examples();
+        for (model, problem) in [
+            ("", "is not known"),
+            ("gpt-oss", "qwen3-32b on 2 h100"),
+            ("prefill=9/s,step=2ms", "memory= is missing"),
+            ("prefill=9/s,step=2ms,memory=9,contxt=1us", "`contxt` is none of"),
+        ] {
+            assert!(numbers(model).expect_err(model).contains(problem), "{model}");
+        }
+    }
+
+    #[test]
+    fn chats_follow_from_the_rate_and_batch_jobs_are_possible() {
+        let mut answers = FORM.examples();
         let scenario = FORM.read("llm", &answers).expect("possible");
-        assert_eq!((scenario.server_count(), scenario.policies.len()), (8, 7));
-        assert!(
-            file("llm", &answers, None)
-                .expect("possible")
-                .lines()
-                .filter(|l| !l.is_empty())
-                .count()
-                < 25
+        assert_eq!((scenario.server_count(), scenario.policies.len()), (8, 8));
+        assert!(FORM.accept(&mut answers, 7, "8 x 30").expect_err("a unit").contains("no time"));
+        FORM.accept(&mut answers, 7, "8 x 30s").expect("possible");
+        let text = file("llm", &answers, Some(6.0)).expect("possible");
+        let text = text.replace("\n# ", "\n## ").replace("\n#", "\n");
+        let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("valid");
+        let chats = scenario.workload.sessions.expect("chats");
+        assert_eq!(
+            (chats.count, chats.requests, scenario.requests.len()),
+            (Some(180), Some(8.0), 1)
         );
     }
 }

@@ -23,12 +23,23 @@ const OF_BANDWIDTH: f64 = 0.56;
 /// Share of the operations that a prompt reaches.
 const OF_OPERATIONS: f64 = 0.47;
 
-/// `gpus`: such as `2 h100`. Returns `prefill=...,step=...,context=...,memory=...`.
+/// GPUs in one machine: between machines a step waits for the network.
+const GPUS_MAX: f64 = 8.0;
+
+/// `gpus`: such as `2 h100`. Returns how far to trust it, and `: prefill=...,step=...,context=...,memory=...`.
 pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
     let (count, [gib, tb_per_s, tflop_per_s]) = gpus_of(gpus)?;
     let root: Value =
         serde_json::from_str(config).map_err(|error| format!("is no JSON: {error}"))?;
-    let Model { parameters, weight_bytes, token_bytes, kv_heads } = Model::read(&root)?;
+    let Model { parameters, weight_bytes, token_bytes, heads, kv_heads } = Model::read(&root)?;
+    if !(1.0..=GPUS_MAX).contains(&count) {
+        return Err("write the GPUs of one server, 1 to 8 (vLLM: --tensor-parallel-size); --servers says how many of these there are".into());
+    }
+    if heads % count > 0.0 {
+        return Err(format!(
+            "has {heads} attention heads, which vLLM cannot divide among {count} GPUs"
+        ));
+    }
     // With more GPUs than heads, several have the same one.
     let token_bytes = token_bytes * (count / kv_heads).max(1.0);
     let room = count * (gib * f64::from(1 << 30) * USED - OVERHEAD);
@@ -40,7 +51,7 @@ pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
     }
     let bytes_per_s = count * tb_per_s * 1e12;
     Ok(format!(
-        "prefill={:.0}/s,step={:.1}ms,context={:.0}us,memory={:.0}",
+        "estimated for {gpus}; on 2 and 4 H100 that is within 15 %, elsewhere measure it: prefill={:.0}/s,step={:.1}ms,context={:.0}us,memory={:.0}",
         OF_OPERATIONS * count * tflop_per_s * 1e12 / (2.0 * parameters),
         1e3 * weight_bytes / (OF_BANDWIDTH * bytes_per_s),
         1e6 * 1000.0 * token_bytes / bytes_per_s,
@@ -64,6 +75,7 @@ struct Model {
     weight_bytes: f64,
     /// Of the KV cache.
     token_bytes: f64,
+    heads: f64,
     kv_heads: f64,
 }
 
@@ -107,6 +119,7 @@ impl Model {
             parameters: layers * layer + words,
             weight_bytes: layers * layer * bits / 8.0 + 2.0 * words,
             token_bytes: 4.0 * layers * kv_heads * head,
+            heads,
             kv_heads,
         })
     }
@@ -123,8 +136,8 @@ mod tests {
         "num_hidden_layers": 80, "num_key_value_heads": 8, "vocab_size": 128256 }"#;
 
     fn figures(model: &str) -> [f64; 4] {
-        let figure = |text: String| text.trim_end_matches(['/', 's', 'm', 'u']).parse();
-        numbers(model).expect(model).map(|text| figure(text).expect("a number"))
+        let figure = |text: &str| text.trim_end_matches(['/', 's', 'm', 'u']).parse();
+        numbers(model).expect(model).1.map(|text| figure(text).expect("a number"))
     }
 
     #[test]
@@ -143,6 +156,8 @@ mod tests {
         assert!(estimate(&with(r#""quantization_config": { "bits": 4 }"#), "h100").is_ok());
         for (config, gpus, problem) in [
             (LLAMA, "h100", "141 GB of weights"),
+            (LLAMA, "3 h100", "cannot divide among 3"),
+            (LLAMA, "64 h100", "the GPUs of one server"),
             (LLAMA, "2 tpu", "known: h100"),
             (&with(r#""num_experts": 8"#), "8 h100", "mixture of experts"),
             (&with(r#""sliding_window": 4096"#), "8 h100", "each token"),

@@ -242,7 +242,7 @@ impl Setup {
             rooms: groups.iter().flat_map(|group| (0..group.count).map(|_| group.room)).collect(),
             weights: by_server().map(|group| group.weight).collect(),
             memories: memories.map(|memory| memory.map_or(u64::MAX, |own| own.size)).collect(),
-            parts: scenario.workload.key_parts(),
+            parts: scenario.key_parts(),
             prefill_ns: groups.first().and_then(GroupSetup::prefill_ns).unwrap_or_default(),
             sets: zones::sets(scenario, zones.as_ref()),
             zones,
@@ -318,6 +318,11 @@ impl Setup {
         Self { callers, needs_general_loop: true, ..self }
     }
 
+    /// Whether the last measured request calls the control step that ends the run: answers of a language model take thousands of quanta.
+    pub const fn calls_its_end(&self) -> bool {
+        self.fleet.parts.counts_tokens() && self.callers.is_none()
+    }
+
     /// Whether servers may crash of their load.
     pub fn can_break_down(&self) -> bool {
         let mut conducts = self.groups.iter().filter_map(|group| group.conduct.as_ref());
@@ -382,13 +387,18 @@ impl Setup {
     }
 
     /// The demand bits of a request with a key.
-    pub fn demand_of(&self, demand: u64, key: u64, session: Session) -> u64 {
+    pub fn demand_of(&self, demand: u64, key: u64, session: Session, client: Option<u32>) -> u64 {
         if !self.has_memory {
             return demand;
         }
         // Two of a million sessions may look the same.
         let key = if self.asks_for_keys { key } else { mix(session.id()) >> 32 };
-        key << 32 | demand >> 32
+        let demand = key << 32 | demand >> 32;
+        if self.parts.kinds.is_empty() {
+            return demand;
+        }
+        let drawn = || work::drawn(&self.kinds, self.parts.conversation(demand));
+        self.parts.as_kind(demand, self.kind_of_client(client).unwrap_or_else(drawn))
     }
 
     /// The demand of an attempt. `earlier`: attempts of the same request. The first one has that of the request, so

@@ -27,7 +27,7 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
         shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
         clients_end = clients_end.saturating_add(closed_loop.map_or(0, |own| own.clients));
         let think = closed_loop.map(|own| own.think.sampler());
-        let service = kind.map(|kind| kind.service.sampler());
+        let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
         KindSetup { shares_ppm, clients_end, think, service }
     });
     kinds.collect()
@@ -46,9 +46,17 @@ impl Setup {
 
     /// The kind of a request with these demand bits: an index into `kinds`.
     pub fn kind_of(&self, demand: u64, client: Option<u32>) -> usize {
+        self.kind_of_client(client).unwrap_or_else(|| match self.parts.kinds.len() {
+            0 => drawn(&self.kinds, demand),
+            usual => self.parts.kind(demand).unwrap_or(usual),
+        })
+    }
+
+    /// Of a client that sends only one kind.
+    pub(super) fn kind_of_client(&self, client: Option<u32>) -> Option<usize> {
         let kinds = &self.kinds;
         let own = client.map(|client| kinds.partition_point(|kind| kind.clients_end <= client));
-        own.filter(|own| own + 1 < kinds.len()).unwrap_or_else(|| drawn(kinds, demand))
+        own.filter(|own| own + 1 < kinds.len())
     }
 
     /// What a server is told of an attempt of a request with these demand bits and this client. `earlier`: its attempts before.

@@ -236,7 +236,7 @@ impl<P: Policy + ?Sized> NodeLoop<'_, P> {
         let number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.rules.connections.as_mut();
         request.connection = connections.map_or(0, |all| all.draw(self.setup, number, arrived_ns));
-        request.demand = self.setup.demand_of(demand, key, session);
+        request.demand = self.setup.demand_of(demand, key, session, request.client);
         request.key = if self.setup.hashes_sessions { session.id() } else { key };
         let connected = self.rules.connected(request.connection, arrived_ns);
         connected.or_else(|| self.keeper(arrived_ns, session, None))

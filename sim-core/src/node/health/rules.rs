@@ -14,6 +14,7 @@ use crate::base::ids::{NodeId, ServerId};
 use crate::base::rng::Purpose;
 use crate::base::time::Nanos;
 use crate::config::OnNoServer;
+use crate::config::fault_schedule::Planned;
 use crate::config::setup::Setup;
 use crate::messages::Status;
 use crate::model::result::{DetectionTimes, NodeResult};
@@ -50,6 +51,12 @@ pub struct HealthRules {
     subset: Option<Subset>,
     pub connections: Option<Connections>,
     pub is_running: bool,
+}
+
+/// The bad requests that count against their servers.
+fn client_errors(setup: &Setup) -> &[Planned<u32>] {
+    let counts = setup.health.outlier_ejection.as_ref().is_some_and(|own| own.client_errors);
+    if counts { &setup.plan.bad_requests } else { &[] }
 }
 
 impl HealthRules {
@@ -105,6 +112,9 @@ impl HealthRules {
         let first = |due: Option<u64>| due.unwrap_or(u64::MAX);
         let due = first(self.unsettled.then_some(quantum + 1))
             .min(first(self.track.look_due))
+            .min(first(
+                client_errors(setup).iter().map(|own| own.quantum).find(|own| *own > quantum),
+            ))
             .min(first(self.checks.as_ref().and_then(|checks| checks.next_due(quantum))))
             .min(first(self.tombstones.first().map(|&(quantum, _)| quantum)))
             .min(first(self.ejections.as_ref().map(|ejections| ejections.due(setup))))
@@ -121,6 +131,7 @@ impl HealthRules {
                 self.hear(now, &heard, view);
             }
             self.follow(now, view);
+            self.count_client_errors(now, view);
         }
         self.check(now, view);
         self.look(now, view);
@@ -129,6 +140,18 @@ impl HealthRules {
             self.forget_gone(now, view);
             self.update_panic(now, view);
             self.track.observe(now, view);
+        }
+    }
+
+    fn count_client_errors(&mut self, now: &Now<'_>, view: &mut View) {
+        for bad in client_errors(now.setup).iter().filter(|bad| bad.quantum == now.quantum) {
+            for server in
+                (bad.first..bad.end).flat_map(|id| (0..bad.change).map(move |_| ServerId(id)))
+            {
+                if view.reasons(server).is_empty() {
+                    self.count(server, false, [now.ns(); 2], view);
+                }
+            }
         }
     }
 
@@ -405,6 +428,17 @@ impl HealthRules {
         if let (Some(pacing), Some(_)) = (&self.pacing, status) {
             pacing.release(server, view);
         }
+        self.count(server, is_ok, [sent_ns, at_ns], view);
+    }
+
+    #[inline]
+    fn count(
+        &mut self,
+        server: ServerId,
+        is_ok: bool,
+        [sent_ns, at_ns]: [Nanos; 2],
+        view: &mut View,
+    ) {
         let Some(ejections) = &mut self.ejections else { return };
         match ejections.count(server, is_ok, [sent_ns, at_ns], view.known()) {
             Some(true) => self.eject(server, at_ns, view),

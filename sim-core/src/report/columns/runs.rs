@@ -63,7 +63,8 @@ columns! {
     /// Shortest latency of an `in_flight` request; unknown if there is none. Percentiles that are as long are lower
     /// bounds, and so is the mean.
     unfinished_ms_min: "ms" = r.unfinished_ns.map(milliseconds);
-    /// Median time to the first token of an answer; known where servers count tokens, as the five after it.
+    /// Median time to the first token of an answer; known where servers count tokens, as the five after it. `timed_out` and
+    /// `in_flight` requests count with their latency.
     first_token_ms_p50: "ms", less = quantile_ms(&r.first_token, 0.5);
     /// 90th percentile of the same times.
     first_token_ms_p90: "ms", less = quantile_ms(&r.first_token, 0.9);

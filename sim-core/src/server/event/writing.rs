@@ -1,11 +1,11 @@
 //! Service of a language model ([`crate::config::TokensConfig`]), as vLLM has it.
 //!
-//! 1. Requests wait first in, first out. The first one enters when no prompt is being read, fewer than `capacity` are in
+//! 1. Requests wait by priority, then first in, first out. The first one enters when no prompt is being read, fewer than `capacity` are in
 //!    service, and it fits into memory beside what these need. An empty server takes any.
 //! 2. Its prompt is read, as far as it is not remembered. Meanwhile others get a token only after each `chunk`.
 //! 3. Then each request in service gets a token in every step. A clock counts these tokens, so two events a request are enough.
 //! 4. Tokens that are written take memory. When it is full, what nobody needs is forgotten. If nothing is left, the newest
-//!    request goes back to the head of the queue; later its prompt is read again, and what it has written.
+//!    request of the last priority goes back to the head of its queue; later its prompt is read again, and what it has written.
 //! 5. What is forgotten may still be in main memory: it is loaded instead of being read.
 //!
 //! With `prefill_servers`, these end a request after 2, and the others leave 2 out.
@@ -105,8 +105,13 @@ impl Writing {
         self.slowness * (missing * tokens.prefill_ns + loading_ns) + steps * self.step_ns(tokens)
     }
 
-    pub(super) const fn slow(&mut self, slow: Option<Slowdown>) {
-        self.slowness = if let Some(Slowdown::Factor(factor)) = slow { factor } else { 1.0 };
+    pub(super) fn slow(&mut self, slow: Option<Slowdown>) {
+        let slowness = if let Some(Slowdown::Factor(factor)) = slow { factor } else { 1.0 };
+        if let Some((_, end_ns)) = &mut self.reading {
+            let left_ns = end_ns.saturating_sub(self.at_ns) as f64 * slowness / self.slowness;
+            *end_ns = self.at_ns.saturating_add(left_ns as Nanos);
+        }
+        self.slowness = slowness;
     }
 
     /// Memory for what requests in service have of their own [tokens].
@@ -290,15 +295,24 @@ impl Server {
                 return;
             }
             let writing = self.writing();
-            let Some(mut newest) = writing.answers.pop() else { return };
+            let priority = |place: &usize| cx.setup.parts.priority(writing.answers[*place].demand);
+            let Some(last) = (0..writing.answers.len()).max_by_key(priority) else { return };
+            let mut newest = writing.answers.remove(last);
             newest.written = writing.clock - newest.start;
             writing.interrupted.insert(newest.admission, newest);
             self.memory.hold(&cx.setup.parts, newest.demand, false);
             self.result.put_back += 1;
             if let Some((job, _)) = self.leave(cx, newest.admission) {
-                self.waiting.push_front(job);
+                self.wait_by_priority(cx, job, true);
             }
         }
+    }
+
+    /// `is_first`: among those of its priority.
+    pub(super) fn wait_by_priority(&mut self, cx: &Context<'_>, job: Job, is_first: bool) {
+        let priority = |job: &Job| cx.setup.parts.priority(job.dispatch.demand);
+        let behind = priority(&job) + u32::from(!is_first);
+        self.waiting.insert(self.waiting.partition_point(|other| priority(other) < behind), job);
     }
 
     /// A request in service is cancelled.
