@@ -96,6 +96,22 @@ impl Runs {
         Ok(runs)
     }
 
+    /// The runs as a line of text, for [`Self::add_line`] of another program with the same plan.
+    pub(crate) fn line(&self, plan: &Plan, is_wanted: impl Fn(RunId) -> bool) -> String {
+        let entries =
+            self.known.iter().filter(|(id, _)| is_wanted(**id)).map(|(id, run)| {
+                (id, entry(&plan.subjects[id.0 as usize], run, Effort::default()).1)
+            });
+        serde_json::to_string(&entries.collect::<Vec<_>>()).expect("numbers and texts")
+    }
+
+    /// What is damaged stays missing.
+    pub(crate) fn add_line(&mut self, line: &str) {
+        for (id, entry) in serde_json::from_str::<Vec<(RunId, Entry)>>(line).unwrap_or_default() {
+            self.add(id, entry);
+        }
+    }
+
     /// False if another result of the same run is known.
     fn add(&mut self, id: RunId, Entry { outcome, effort, details }: Entry) -> bool {
         let known = self.known.get(&id).map(|run| &run.outcome);

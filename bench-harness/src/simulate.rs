@@ -3,10 +3,11 @@
 #![expect(clippy::disallowed_types, reason = "manifests say how long runs took")]
 
 use std::collections::BTreeMap;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use sim_core::config::{Scenario, TraceConfig};
@@ -17,7 +18,7 @@ use sim_core::report::results::{Figures, Inputs, Results, Run};
 use crate::error::StoreError;
 use crate::execute::{Executor, Job, OpenTrace};
 use crate::journal::Journal;
-use crate::runs::{Effort, Runs, entry, pilot_key};
+use crate::runs::{Effort, RunId, Runs, entry, pilot_key};
 use crate::sweep::plan::Plan;
 use crate::sweep::replications::Shard;
 use crate::warmup::{self, PILOT};
@@ -56,18 +57,42 @@ impl<'a> Task<'a> {
         Ok((!runs.is_stopped).then(|| runs.results(self.plan)))
     }
 
+    /// The same where a program for each shard has the same plan, and the same earlier runs. `exchange` gives the others a line
+    /// with the runs of this one, and returns their lines.
+    pub fn shared(
+        &self,
+        exchange: &dyn Fn(&str) -> io::Result<Vec<String>>,
+    ) -> Result<Option<Results>, StoreError> {
+        let mut runs = self.run()?;
+        let has_all = runs.reused == runs.known.len() as u64 && runs.missing(self.plan).is_empty();
+        if self.shard != Shard::WHOLE && !has_all {
+            let lines = exchange(&runs.line(self.plan, |id| self.is_ours(id)));
+            let lines = lines.map_err(|error| StoreError::Refused(error.to_string()))?;
+            for line in &lines {
+                runs.add_line(line);
+            }
+            self.remember(&runs);
+        }
+        let is_whole = !runs.is_stopped && runs.missing(self.plan).is_empty();
+        Ok(is_whole.then(|| runs.results(self.plan)))
+    }
+
+    fn is_ours(&self, (subject, replication): RunId) -> bool {
+        self.plan.replications.shard(subject, replication, self.shard.count) == self.shard.index
+    }
+
+    fn earlier(&self) -> Option<MutexGuard<'a, BTreeMap<String, Run>>> {
+        self.earlier.map(|runs| runs.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Makes all runs of the shard that have no result yet, and again those that failed. A failed run of a sweep is a result;
     /// of a scenario it is an error.
     pub fn run(&self) -> Result<Runs, StoreError> {
-        let Self { plan, shard, folder, executor, .. } = self;
+        let Self { plan, folder, executor, .. } = self;
         let folders = folder.iter().copied().collect::<Vec<_>>();
-        let is_ours = |(subject, replication)| {
-            plan.replications.shard(subject, replication, shard.count) == shard.index
-        };
+        let is_ours = |id| self.is_ours(id);
         let mut runs = Runs::read(plan, &folders, is_ours)?;
-        let earlier =
-            || self.earlier.map(|runs| runs.lock().unwrap_or_else(PoisonError::into_inner));
-        if let Some(earlier) = earlier() {
+        if let Some(earlier) = self.earlier() {
             for (number, subject) in (0..).zip(&plan.subjects) {
                 for replication in 0..plan.replications.most {
                     let run = earlier.get(&subject.run(replication));
@@ -104,7 +129,13 @@ impl<'a> Task<'a> {
                 && self.make_runs(jobs, &mut runs, journal.as_ref())?);
         }
         journal.iter().try_for_each(Journal::flush)?;
-        if let Some(mut earlier) = earlier() {
+        self.remember(&runs);
+        Ok(runs)
+    }
+
+    fn remember(&self, runs: &Runs) {
+        let plan = self.plan;
+        if let Some(mut earlier) = self.earlier() {
             for ((subject, replication), run) in &runs.known {
                 let subject = &plan.subjects[*subject as usize];
                 earlier.insert(subject.run(*replication), run.clone());
@@ -113,7 +144,6 @@ impl<'a> Task<'a> {
                 }
             }
         }
-        Ok(runs)
     }
 
     /// The scenario with a warm-up that is long enough for all its policies; `None`: it was stopped.

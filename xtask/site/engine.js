@@ -14,9 +14,9 @@ const engine = (() => {
     throw new Error('The simulator cannot be loaded: reload the page, or take another browser.');
   };
 
-  /** Runs the program in a worker of its own, until `signal`; returns a reader of what it writes. */
+  /** Runs the program in a worker of its own, until `signal`; returns a reader of what it writes, which can `send` it more. */
   async function run(path, body, signal) {
-    const input = new TextEncoder().encode(`${path}\n${body}`), module = await compiled.catch(unloaded);
+    const module = await compiled.catch(unloaded);
     signal?.throwIfAborted();
     const program = new Worker(worker);
     const output = new ReadableStream({
@@ -35,8 +35,8 @@ const engine = (() => {
       },
       cancel: () => program.terminate(),
     });
-    program.postMessage({ module, input });
-    return new Reader(output);
+    program.postMessage({ module, input: `${path}\n${body}\n` });
+    return Object.assign(new Reader(output), { send: input => program.postMessage({ input }) });
   }
 
   /** One film out of those of single runs: the frames of the sides in turns, then `{"sides":[…]}` with the results of all. */
@@ -55,6 +55,20 @@ const engine = (() => {
       ?? start + ends.map(text => text.slice(start.length, -end.length)) + end;
   }
 
+  /** Workers of a drill. One that cannot wait for the others works alone; of many cores, one is left to the page. */
+  const cores = navigator.hardwareConcurrency ?? 1;
+  const WORKERS = WebAssembly.Suspending ? Math.min(cores > 2 ? cores - 1 : cores, 8) : 1;
+
+  /** The lines of a drill. All workers write the same ones, and between them lists of their runs, which the others get. */
+  async function* shared(readers) {
+    for (;;) {
+      const lines = await Promise.all(readers.map(reader => reader.line())), told = lines.find(line => !line.startsWith('['));
+      if (told === '') return;
+      if (told) yield told;
+      else readers.forEach((reader, index) => reader.send(lines.toSpliced(index, 1).join('')));
+    }
+  }
+
   function stream(parts) {
     const text = new TextEncoder();
     return new ReadableStream({
@@ -68,12 +82,16 @@ const engine = (() => {
 
   /** Answers a request of the page. */
   return async function ask(path, body = '', signal) {
-    // Without names it has two policies. Fleets behind each other are all in the first run, and the others are refused.
-    const runs = path === '/film' ? (JSON.parse(body).sides ?? []).length || 2 : 0;
-    const bodies = runs ? Array.from({ length: runs }, (_, run) => JSON.stringify({ ...JSON.parse(body), run })) : [body];
+    const request = JSON.parse(body || '{}'), each = (count, own) =>
+      Array.from({ length: count }, (_, index) => JSON.stringify({ ...request, ...own(index) }));
+    const [bodies, parts] = {
+      // Without names it has two policies. Fleets behind each other are all in the first run, and the others are refused.
+      '/film': [each(request.sides?.length || 2, run => ({ run })), joined],
+      '/drill': [each(WORKERS, index => ({ worker: [index, WORKERS] })), shared],
+    }[path] ?? [[body]];
     const readers = await Promise.all(bodies.map(body => run(path, body, signal)));
     const all = await Promise.all(readers.map(reader => reader.line())), [status] = all;
-    const films = readers.filter((_, run) => runs && all[run] === '200\n');
-    return new Response(films.length ? stream(joined(films)) : await readers[0].line(), { status: Number(status) });
+    const working = readers.filter((_, index) => parts && all[index] === '200\n');
+    return new Response(working.length ? stream(parts(working)) : await readers[0].line(), { status: Number(status) });
   };
 })();

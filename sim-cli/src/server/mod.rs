@@ -6,6 +6,7 @@
 
 mod http; // requests and answers
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::AtomicBool;
@@ -36,8 +37,8 @@ pub struct Server {
     /// 128 random bits.
     token: String,
     opened: Opened,
-    /// What is computed: a film or not, and what stops it.
-    working: Mutex<Vec<(bool, Weak<AtomicBool>)>>,
+    /// What stops the work on the last request of each kind.
+    working: Mutex<BTreeMap<String, Weak<AtomicBool>>>,
     /// Connections without a request of the page, the oldest first. Any user of this computer can open them.
     silent: Mutex<Vec<Arc<TcpStream>>>,
 }
@@ -155,11 +156,12 @@ impl Server {
             }
             ("GET", "/choices") => Ok(send(stream, 200, &self.opened.choices())),
             ("POST", path) => {
-                let (executor, watcher) = self.executor(path == "/film", stream);
-                let answer = match self.opened.answer(path, &request.body, &executor) {
-                    Ok(Answer::Film(film)) => {
+                let (executor, watcher) = self.executor(path, stream);
+                let alone = || Err(io::Error::other("there are no other workers"));
+                let answer = match self.opened.answer(path, &request.body, &executor, &alone) {
+                    Ok(Answer::Parts(write)) => {
                         let head = http::begin(stream, 200, "application/octet-stream", "");
-                        return Ok(head.and_then(|()| film(&executor, &mut &**stream)));
+                        return Ok(head.and_then(|()| write(&executor, &mut &**stream)));
                     }
                     Ok(Answer::Whole(answer)) => Ok(answer),
                     Err(refusal) => Err(refusal),
@@ -174,17 +176,15 @@ impl Server {
         }
     }
 
-    /// Ends older work: a film ends all of it, a run only other runs. The new executor stops when the client has gone, which
+    /// Ends older work of the same kind: a drill goes on beside films. The new executor stops when the client has gone, which
     /// the thread finds out.
-    fn executor(&self, is_film: bool, stream: &Arc<TcpStream>) -> (Executor, JoinHandle<()>) {
+    fn executor(&self, path: &str, stream: &Arc<TcpStream>) -> (Executor, JoinHandle<()>) {
         let executor = Executor::new(None);
         let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
-        working.retain(|(of_film, stop)| {
-            let is_older = is_film || !of_film;
-            stop.upgrade().filter(|_| is_older).inspect(|stop| stop.store(true, Relaxed));
-            !is_older
-        });
-        working.push((is_film, Arc::downgrade(&executor.stop)));
+        working.retain(|_, stop| stop.strong_count() > 0);
+        let older = working.insert(path.to_owned(), Arc::downgrade(&executor.stop));
+        older.and_then(|stop| stop.upgrade()).inspect(|stop| stop.store(true, Relaxed));
+        let [is_film, is_drill] = ["/film", "/drill"].map(|own| own == path);
         let (stop, stream) = (Arc::clone(&executor.stop), Arc::clone(stream));
         let watcher = thread::spawn(move || {
             let _ = stream.set_read_timeout(Some(WORK_MAX));
@@ -195,8 +195,8 @@ impl Server {
                     end => break end,
                 }
             };
-            // Who has sent all may still wait. Frames of a film show that all the time.
-            let waits = || is_film || stop.load(Relaxed) || http::is_there(&stream);
+            // Who has sent all may still wait. Frames of a film show that all the time; a drill cannot ask between its lines.
+            let waits = || is_film || stop.load(Relaxed) || !is_drill && http::is_there(&stream);
             if end.is_err() || !waits() {
                 stop.store(true, Relaxed);
             }

@@ -83,6 +83,11 @@ impl Ui {
     }
 }
 
+/// A request about a scenario.
+fn of(toml: &str) -> String {
+    json!({ "toml": toml }).to_string()
+}
+
 fn answer(mut stream: TcpStream) -> (u16, String, Vec<u8>) {
     let mut bytes = Vec::new();
     // A refused request may end with a reset.
@@ -206,7 +211,7 @@ fn no_request_ends_the_server() {
     assert_eq!(ui.ask("POST /film", &none_there).0, 422);
     assert_eq!(ui.ask("POST /nothing", "").0, 404);
     // The place of an error is that in the editor.
-    let (_, errors) = ui.ask("POST /run", &SMALL.replace("count = 2", "count = 0"));
+    let (_, errors) = ui.ask("POST /run", &of(&SMALL.replace("count = 2", "count = 0")));
     let error = &errors["errors"][0];
     assert_eq!([&error["line"], &error["column"], &error["end_column"]], [12, 9, 10], "{errors}");
     assert_eq!(ui.process.try_wait().expect("a process"), None, "it goes on");
@@ -241,48 +246,43 @@ fn a_film_ends_with_what_run_says() {
     }
     let run = ui.room.prints("run saved.toml --json");
     let run: Value = serde_json::from_str(&run).expect("JSON");
-    let (status, shown) = ui.ask("POST /run", toml);
+    let (status, shown) = ui.ask("POST /run", &of(toml));
     assert_eq!((status, &shown["policies"]), (200, &run["policies"]));
     let summary = ui.room.prints("run saved.toml");
     assert!(summary.starts_with(shown["text"].as_str().expect("a text")), "{summary}");
 }
 
-/// Goal: the film of an accident shows what the list says of it, whatever the file says of faults, policies and bounds.
+/// Goal: the page hears of accidents before the line, and of both as `lbsim drill` says it. The film of an accident can be played
+/// meanwhile, whatever the file says of faults, policies and bounds.
 #[test]
-fn accidents_are_listed_and_can_be_played() {
+fn a_drill_says_what_it_knows_and_goes_on_beside_films() {
     let policies = "[policy.lowest_latency]\n[policy.random]";
-    let own = SMALL.replace(policies, "[policy.haproxy_leastconn]");
+    let own = SMALL.replace(policies, "[policy.haproxy_leastconn]").replace("60%", "100/s");
     let own = own + "\"haproxy_leastconn.success_rate\" = \">= 0.5\"\n";
     let ui = Ui::new(&own);
-    let (status, marks) = ui.ask("POST /drill", &json!({ "toml": own }).to_string());
-    let accidents = marks["accidents"].as_array().expect("a list");
-    assert!(status == 200 && accidents.len() > 10, "{marks}");
-    let worst = &accidents[0];
-    assert_eq!(worst["mark"], "✗");
-    let name = &worst["name"];
-    let asked = |name: &Value| json!({ "toml": own, "name": name }).to_string();
-    let (status, film) = ui.ask("POST /accident", &asked(name));
-    assert_eq!((status, &film["begin_s"]), (200, &json!(3.0)), "{film}");
-    has(film["text"].as_str().expect("a text"), &[worst["failed"].as_str().expect("a share")]);
-    // A line that helps here and does harm elsewhere is not praised without a word of that.
-    let turns = SMALL.replace(policies, "[policy.haproxy]");
-    let hangs = json!({ "toml": turns, "name": "a server hangs" }).to_string();
-    let advice = ui.ask("POST /accident", &hangs).1["text"].to_string();
-    has(
-        &advice,
-        &[
-            "leastconn",
-            "Write it in `backend`",
-            "does harm in another accident (a server answers errors, and ",
-        ],
-    );
-    let film = json!({ "toml": own, "edits": film["edits"], "sides": film["sides"] });
-    let (header, _, last) = ui.film(&film);
-    assert_eq!(header["sides"][0]["policy"], "haproxy_leastconn");
-    assert!(last["sides"].is_array(), "{last}");
-    for (path, request) in [("drill", "{\"toml\": \"\"}"), ("accident", &asked(&json!("flood")))] {
-        assert_eq!(ui.ask(&format!("POST /{path}"), request).0, 422);
-    }
+    let lines = BufReader::new(ui.request("POST /drill", &of(&own))).lines().map_while(Result::ok);
+    let mut lines = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
+    let played = |known: &Value| {
+        let film = &known["accidents"][0]["films"][0];
+        let (header, _, last) =
+            ui.film(&json!({ "toml": own, "edits": film["edits"], "sides": film["sides"] }));
+        let answered =
+            |side: usize| last["sides"][side]["metrics"]["success_rate"]["mean"].as_f64();
+        assert_eq!(header["events"][0]["from_s"], known["begin_s"]);
+        [0, 1].map(answered)
+    };
+    let first = lines.next().expect("accidents");
+    assert_eq!(first["accidents"][0]["figures"][0]["mark"], "✗", "{first}");
+    assert!(matches!(played(&first), [Some(..0.99), None]) && first["steps"] == json!([]));
+    let advice = lines.next().expect("a line");
+    let [today, changed] = played(&advice).map(|answered| 1.0 - answered.expect("a side"));
+    assert!(changed < today / 2.0, "{changed} fail instead of {today}");
+    let [worst, step] = [&advice["accidents"][0], &advice["steps"][0]];
+    let said = [&worst["title"], &worst["outcome"], &step["what"], &step["lines"][0]];
+    let said = said.map(|text| text.as_str().expect("a text")).join(" ");
+    has(&said, &["Your worst accident: ", "With the change ", "Write in `backend`"]);
+    let (_, wrong) = ui.ask("POST /drill", &of(""));
+    assert!(wrong["errors"].is_array(), "{wrong}");
 }
 
 #[test]
@@ -299,21 +299,20 @@ fn a_fleet_comes_from_answers_or_from_a_configuration() {
     assert_eq!((status, &wrong["errors"][0]["question"]), (422, &json!(2)), "{wrong}");
 
     let proxy = "backend app\n  balance leastconn\n  server a 10.0.0.1:80 check\n  server b 10.0.0.2:80 check\n";
-    let (_, imported) = ui.ask("POST /import", proxy);
-    let toml = imported["toml"].as_str().expect("a scenario");
-    has(
-        toml,
-        &[
-            "# HAProxy: backend app has 2 servers",
-            "ask = \"How busy are your servers",
-            "haproxy_leastconn",
-        ],
-    );
-    assert_eq!(ui.ask("POST /import", SMALL), (200, json!({ "toml": SMALL })));
-    let (status, log) =
-        ui.ask("POST /import", "10.0.0.1 - - [01/Jan/2026] \"GET / HTTP/1.1\" 200 1\n");
+    let import = |text: &str, answers: Value| {
+        ui.ask("POST /import", &json!({ "text": text, "answers": answers }).to_string())
+    };
+    let none = || json!([null, null]);
+    assert_eq!(import(proxy, none()).1["lacks"], json!([true, true]));
+    let (_, imported) = import(proxy, json!(["90/s", "45%"]));
+    assert_eq!(imported["lacks"], json!([false, false]));
+    let (header, ..) = ui.film(&json!({ "toml": imported["toml"] }));
+    assert_eq!([&header["servers"], &header["requests_per_s"]], [2.0, 90.0]);
+    assert!(header["load"].as_f64().is_some_and(|load| (load - 0.45).abs() < 1e-3), "{header}");
+    assert_eq!(import(SMALL, none()), (200, json!({ "toml": SMALL })));
+    let (status, log) = import("10.0.0.1 - - [01/Jan/2026] \"GET / HTTP/1.1\" 200 1\n", none());
     assert_eq!(status, 422);
-    has(&log.to_string(), &["lbsim import"]);
+    has(&log.to_string(), &["From access logs"]);
 }
 
 #[test]
@@ -322,7 +321,7 @@ fn the_trace_of_the_opened_file_can_be_played() {
     let ui = Ui::new(&scenario);
     let (header, _, last) = ui.film(&json!({ "toml": scenario }));
     assert!(header["requests_per_s"].as_f64() > Some(0.0) && last["sides"].is_array(), "{last}");
-    let (status, _) = ui.ask("POST /run", &scenario.replace("own.csv", "other.csv"));
+    let (status, _) = ui.ask("POST /run", &of(&scenario.replace("own.csv", "other.csv")));
     assert_eq!(status, 422);
     // Those of the samples too.
     let (_, choices) = ui.ask("GET /choices", "");
@@ -336,7 +335,7 @@ fn the_trace_of_the_opened_file_can_be_played() {
 #[test]
 fn a_client_that_has_said_all_gets_its_answer() {
     let ui = Ui::new(SMALL);
-    let mut stream = ui.request("POST /run", &SMALL.replace("\"2s\"", "\"300s\""));
+    let mut stream = ui.request("POST /run", &of(&SMALL.replace("\"2s\"", "\"300s\"")));
     stream.shutdown(Shutdown::Write).expect("open");
     let mut text = String::new();
     stream.read_to_string(&mut text).expect("an answer");

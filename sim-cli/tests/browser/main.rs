@@ -82,7 +82,12 @@ impl Browser {
         // The protocol uses the files 3 and 4 of the process.
         let mut child = Command::new("sh")
             .args(["-c", r#"exec chromium "$@" 3<&0 4>&1"#, "sh", "--headless=new", "--no-sandbox"])
-            .args(["--disable-gpu", "--remote-debugging-pipe", "--window-size=1440,900"])
+            .args([
+                "--disable-gpu",
+                "--disable-background-networking",
+                "--disable-component-update",
+            ])
+            .args(["--no-first-run", "--remote-debugging-pipe", "--window-size=1440,900"])
             .arg(format!("--user-data-dir={}", profile.display()))
             .arg("about:blank")
             .stdin(Stdio::piped())
@@ -167,17 +172,26 @@ impl Browser {
     }
 }
 
+#[track_caller]
+fn has(text: &Value, part: &str) {
+    assert!(text.as_str().is_some_and(|text| text.contains(part)), "{part}: {text}");
+}
+
 /// `lbsim ui` with these arguments, and its page.
 fn open(folder: &Path, arguments: &[&Path]) -> (Process, Browser) {
+    let mut page = Browser::start(&folder.join("profile"));
+    (serve(&mut page, arguments), page)
+}
+
+fn serve(page: &mut Browser, arguments: &[&Path]) -> Process {
     let mut server = Command::new(LBSIM);
     server.arg("ui").args(arguments).arg("--no-open").stdout(Stdio::piped());
     let mut server = Process(server.spawn().expect("lbsim"));
     let mut url = String::new();
     let mut output = BufReader::new(server.0.stdout.take().expect("piped"));
     output.read_line(&mut url).expect("an address");
-    let mut page = Browser::start(&folder.join("profile"));
     page.call("Page.navigate", json!({ "url": url.trim() }));
-    (server, page)
+    server
 }
 
 #[test]
@@ -188,28 +202,30 @@ fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
     let own = SCENARIO.replace(policies, "[policy.haproxy_leastconn]");
     std::fs::write(&file, &own).expect("written");
     let (_server, mut page) = open(folder.path(), &[&file]);
-    let shown =
-        "[$('#accidents [aria-pressed=true]').value, ...film.sides.map(({ policy }) => policy)]";
-    page.wait("document.querySelector('#accidents [aria-pressed=true]')");
-    let worst = "a server answers errors, and fast";
-    let check = "default-server check observe layer7 error-limit 3 on-error mark-down fastinter 1s downinter 1s";
-    assert_eq!(page.run(shown), json!([worst, "haproxy_leastconn", check]));
+    let pressed = "document.querySelector('#list [aria-pressed=true]')?.value";
+    let worst = page.wait(pressed);
+    has(&worst, "a server answers errors");
     assert_eq!(page.run("player.plays && player.t >= 2"), true);
 
-    let other = "a server is ten times slower";
-    page.run(&format!("$('#accidents [value=\"{other}\"]').click()"));
-    page.wait("now.accident.name.includes('slower')");
-    assert_eq!(page.run(shown)[0], other);
+    // A click does not wait for the search, nor does it end it.
+    page.run("window.first = drill; $('#servers').value = 5; $('#servers-faults button').click()");
+    page.wait("film.events.length === 2");
+    assert_eq!(page.run("[drill === first, drill.known.has_advice]"), json!([true, false]));
+
+    page.run("$('#list [value=\"rolling restart, nobody drains\"]').click()");
+    page.wait("player.film.results && player.film.events[0].kind === 'restart'");
+    page.run("player.play(false); player.seek(20)");
+    page.wait("/^Servers 4 and 5 of 12 are restarting/.test($('.sentence').textContent)");
 
     // More servers stay for the next accident, and the list is of them.
     page.run("change('Servers', () => ({ edits: set('servers.0.count', 13) }))");
-    page.wait("listed.includes('13')");
-    page.run(&format!("play('{worst}')"));
-    page.wait("now.accident.name.includes('errors')");
+    page.wait("drill !== first && drill.known");
+    page.run(&format!("play({worst})"));
+    page.wait(&format!("{pressed} === {worst}"));
     assert_eq!(page.run("film.servers"), 13);
 
     // Back to the file.
-    page.run("undo(); undo(); undo()");
+    page.run("undo(); undo(); undo(); undo(); undo()");
     page.wait("!now.accident");
     assert_eq!(page.run("now.toml"), own);
 
@@ -217,7 +233,59 @@ fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
     let sides = "Promise.all([['random'], Array(900).fill('random'), { length: 3e7 }].map(sides =>
         pack({ toml: '', sides }).then(unpack).then(() => 'opened', () => 'refused')))";
     assert_eq!(page.run(sides), json!(["opened", "refused", "refused"]));
+    a_configuration_gets_its_line_and_a_link_shows_it(&mut page);
     assert_eq!(page.console, [""; 0]);
+}
+
+/// From a pasted configuration to its finished line, which can be taken home and sent to others.
+fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
+    let servers = (1..=4).map(|number| format!(" server s{number} 10.0.0.{number}:80 check\n"));
+    let text = "# secret\nbackend app\n balance leastconn\n default-server inter 3s\n".to_owned()
+        + &servers.collect::<String>();
+    page.run(&format!(
+        "$('#open-own').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
+        json!(text)
+    ));
+    page.wait("!$('fieldset').hidden");
+    assert_eq!(page.run("$('#own').open && film.name === 'twelve'"), true, "nothing is invented");
+    page.run("$('fieldset').elements[0].value = 60; $('fieldset').elements[1].value = 45; $('#import .main').click()");
+    page.wait(
+        "now.accident?.steps.length && film.sides[1]?.name === 'with the change' && film.results",
+    );
+    assert_eq!(page.run("[film.requests_per_s, Math.round(100 * film.load)]"), json!([60, 45]));
+    assert_eq!(
+        page.run("$('#about p').textContent"),
+        "HAProxy: backend app has 4 servers under haproxy_leastconn"
+    );
+    let advice = page.run("$('#steps-to-do').textContent");
+    has(&advice, "Change line 4 of haproxy.cfg to:");
+
+    // No message moves the page.
+    page.run("navigator.clipboard.writeText = async text => { window.copied = text; }");
+    let top = "$('#film').offsetTop";
+    let before = page.run(top);
+    page.run("[...$('#steps-to-do').querySelectorAll('button')].at(-1).click()");
+    page.wait("$('#notice').textContent");
+    has(&page.run("copied"), " default-server inter ");
+    assert_eq!(page.run(top), before);
+
+    page.run("$('#share-it').click()");
+    page.wait("$('#share').open && $('#share img').naturalWidth === 2400");
+    let link = page.run("$('#share .main').click(); copied");
+    assert_eq!(
+        page.run(
+            "unpack(copied.split('.').at(-1)).then(state => /secret/.test(JSON.stringify(state)))"
+        ),
+        false
+    );
+    let phone = json!({ "width": 360, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    page.call("Emulation.setDeviceMetricsOverride", phone);
+    page.call("Page.navigate", json!({ "url": "about:blank" }));
+    page.call("Page.navigate", json!({ "url": link }));
+    page.wait("typeof film === 'object' && film.events.length && film.sides.length === 2");
+    assert_eq!(page.run("[$('#steps-to-do').textContent, drill]"), json!([advice, {}]));
+    let is_cut = "[document.documentElement, $('#steps-to-do pre')].some(own => own.scrollWidth > own.clientWidth)";
+    assert_eq!(page.run(is_cut), false);
 }
 
 /// Goal: somebody without a fleet gets from the first page to the worst accident of a fleet by clicks, and back.
@@ -252,7 +320,7 @@ fn the_tour_leads_to_a_fleet_of_ones_own() {
 
     page.run("$('#open-own').click(); $('#new input').value = '0'; $('#new .main').click()");
     page.wait("$('#own [role=alert]').textContent && $('#new input').ariaInvalid === 'true'");
-    page.run("$('#new input').value = '9'; $('#new select').value = 'haproxy_leastconn'; $('#new .main').click()");
+    page.run("$('#new input').value = '9'; $('#new').elements[3].value = '90/s'; $('#new select').value = 'haproxy_leastconn'; $('#new .main').click()");
     page.wait("now.accident && film.servers === 9");
     page.run("choosePolicy(0); $('#choose input').value = 'haproxy'; $('#choose input').oninput()");
     assert_eq!(page.run("$('#choose .list b').textContent"), "haproxy");

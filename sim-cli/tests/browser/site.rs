@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::{Browser, Process, SCENARIO, open};
+use super::{Browser, Process, SCENARIO, has, serve};
 
 /// The digests of films: of a scenario, of a sample with a trace, and of one with fleets behind.
 const DIGESTS: &str = "(async () => {
@@ -21,8 +21,15 @@ const DIGESTS: &str = "(async () => {
     return digests;
 })()";
 
+/// What a drill of a small fleet says first. On the site several workers share its runs.
+const ACCIDENTS: &str = "(async () => {
+    const stops = new AbortController(), edits = [{ set: 'workload.arrivals.poisson.rate', to: '50/s' }];
+    const lines = new Reader((await ask('/drill', JSON.stringify({ toml: TOML, edits }), stops.signal)).body);
+    return lines.line().finally(() => stops.abort());
+})()";
+
 #[test]
-fn the_site_has_the_same_films_as_the_program() {
+fn the_site_has_the_same_films_and_drills_as_the_program() {
     let folder = tempfile::tempdir().expect("a folder");
     let site = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/site");
     assert!(site.exists(), "`cargo xtask site` makes it");
@@ -36,15 +43,21 @@ fn the_site_has_the_same_films_as_the_program() {
     let address = line.split(['(', ')']).nth(1).expect("an address");
 
     let mut page = Browser::start(&folder.path().join("site"));
+    let cores = json!({ "hardwareConcurrency": 4 });
+    page.call("Emulation.setHardwareConcurrencyOverride", cores);
     page.call("Page.navigate", json!({ "url": format!("{address}below/") }));
-    page.wait("typeof film === 'object' && film?.results");
-    let digests = DIGESTS.replace("TOML", &json!(SCENARIO).to_string());
-    let on_site = page.run(&digests);
+    let scenario = json!(SCENARIO).to_string();
+    let answers = |page: &mut Browser| {
+        page.wait("typeof player === 'object' && player.film?.reach");
+        page.run("running.abort(); player.play(false)");
+        [DIGESTS, ACCIDENTS].map(|asked| page.run(&asked.replace("TOML", &scenario)))
+    };
+    let on_site = answers(&mut page);
     let is_film = |film: &Value| film.as_str().is_some_and(|film| film.starts_with("200 "));
-    assert!(on_site.as_array().expect("a list").iter().all(is_film), "{on_site}");
-    let (_program, mut own) = open(folder.path(), &[]);
-    own.wait("typeof film === 'object' && film?.results");
-    assert_eq!(on_site, own.run(&digests));
+    assert!(on_site[0].as_array().expect("a list").iter().all(is_film), "{}", on_site[0]);
+    has(&on_site[1], "Your worst accident");
+    let _program = serve(&mut page, &[]);
+    assert_eq!(on_site, answers(&mut page));
 
     page.call("Page.navigate", json!({ "url": format!("{address}below/docs/index.html") }));
     page.wait("document.querySelector('h1')?.textContent === 'Documentation'");

@@ -26,6 +26,11 @@ const ENGINE: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"
 const POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
      connect-src 'self' data:; img-src 'self' data:; style-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'\">\n\
      <title>";
+/// What a chat shows of a link. The fleet in it stands behind `#`, which no server gets: so it is the same for all.
+const PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a crash test for load balancing\">\n\
+     <meta property=\"og:description\" content=\"Watch an accident hit a fleet of servers, and the line of configuration that helps.\">\n\
+     <meta property=\"og:image\" content=\"ADDRESSdocs/figures/site.png\">\n\
+     <meta name=\"twitter:card\" content=\"summary_large_image\">\n";
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -48,7 +53,10 @@ fn main() -> Result<ExitCode> {
         fs::copy(root.join(&path), site.join(path.file_name().expect("a file")))?;
     }
     let page = fs::read_to_string(root.join("sim-cli/answers/src/page/page.html"))?;
-    let page = page.replace("<script src=\"program.js\">", ENGINE).replace("<title>", POLICY);
+    // Chats want the whole address of a picture; only who publishes the site knows it.
+    let address = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
+    let head = PREVIEW.replace("ADDRESS", &address.unwrap_or_default()) + POLICY;
+    let page = page.replace("<script src=\"program.js\">", ENGINE).replace("<title>", &head);
     fs::write(site.join("index.html"), page)?;
     Pages { root, site, paths: files(root, &FOLDERS, ["md", "ipynb"])? }.write()?;
     println!("{} is made: any web server can serve it", site.display());

@@ -23,4 +23,4 @@ pub use changes::Change;
 pub use fewest::fewest;
 pub use fleet::Fleet;
 pub use judge::{Row, failed, ms, p99, p99_ms, share};
-pub use search::{Drill, Help, Simulate, advice, drill, glance, remedy, worst_with};
+pub use search::{Drill, Help, Simulate, advice, drill, glance};

@@ -95,9 +95,9 @@ pub fn as_it_is(
     Ok((search.objective, rows))
 }
 
-/// The same by one run of each.
-pub fn glance(fleet: &Fleet<'_>) -> Result<(Objective, Vec<Row>), Failure> {
-    Search { fleet, objective: Objective::default() }.rows(&fleet.accidents, ONE)
+/// The same of the first accidents, by one run of each.
+pub fn glance(fleet: &Fleet<'_>, count: usize) -> Result<(Objective, Vec<Row>), Failure> {
+    Search { fleet, objective: Objective::default() }.rows(&fleet.accidents[..count], ONE)
 }
 
 /// What hurts, and which lines help. `told` hears what is known before the end.
@@ -147,41 +147,6 @@ pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
     let best = policies.len() - 1;
     *fewest = Some(search.fewest(rows, best, policies[best], None)?);
     Ok(drill)
-}
-
-/// Today's policy in an accident, and the change that helps most, by one run of each. Today's is alone if none does.
-pub fn remedy(fleet: &Fleet<'_>, accident: &Accident) -> Result<Vec<(Change, Point)>, Failure> {
-    let search = Search { fleet, objective: Objective::default() };
-    let mut changes = search.candidates();
-    // A film shows both in one scenario.
-    changes.retain(|change| fleet.parts(change)[1].is_empty());
-    changes.insert(0, fleet.today.clone());
-    let points = search.points(&[accident], &changes, ONE)?.remove(0);
-    let harm = |(change, point): &(Change, Point)| {
-        // Where hardly any fail, only the p99 counts.
-        change.doubt() * (FAILED_FEW + failed(point)) * p99_ms(point).unwrap_or(f64::MAX)
-    };
-    let mut tried = changes.into_iter().zip(points);
-    let today = tried.next().expect("today's policy");
-    let enough = HELPS * harm(&today);
-    let best = tried.min_by(|a, b| harm(a).total_cmp(&harm(b)));
-    Ok(std::iter::once(today).chain(best.filter(|best| harm(best) < enough)).collect())
-}
-
-/// The accident that a change makes worst, and how today's policy and the change do in it, by one run of each; `None`: it breaks
-/// the objective in none in which it holds today.
-pub fn worst_with<'a>(
-    fleet: &'a Fleet<'_>,
-    change: &Change,
-) -> Result<Option<(&'a Accident, Vec<Point>)>, Failure> {
-    let mut search = Search { fleet, objective: Objective::default() };
-    let points = search.points(&fleet.accidents, &[fleet.today.clone(), change.clone()], ONE)?;
-    search.objective = Objective::new(&fleet.scenario.objective, &points[0][0]);
-    let more = |points: &[Point]| failed(&points[1]) - failed(&points[0]);
-    let all = fleet.accidents.iter().zip(points);
-    let worse =
-        all.filter(|(_, points)| search.breaks(&points[1]) && is_worse(&points[0], &points[1]));
-    Ok(worse.max_by(|(_, a), (_, b)| more(a).total_cmp(&more(b))))
 }
 
 /// Whether more requests fail than before, or the p99 is longer, by more than chance.

@@ -5,6 +5,7 @@ use sim_core::report::Point;
 
 use super::changes::{Change, are_pods};
 use super::fewest::{Fewest, Found, Unknown};
+use super::fleet::Fleet;
 use super::judge::{MEAN, Row, failed, figures, ms, p99, share};
 use super::reserve::Reserve;
 use super::search::{Drill, is_slower};
@@ -213,16 +214,38 @@ pub fn steps(file: Option<&Configured>, change: &Change) -> Vec<Step> {
     edits.chunk_by(|one, next| is_server(one) && is_server(next)).map(step).collect()
 }
 
-/// How to test and reload the best line.
-pub fn reload(drill: &Drill) -> Option<String> {
+/// The row of [`RELOADS`] for the best line.
+fn reloads(drill: &Drill) -> Option<(&'static str, &'static str)> {
     let lines = &drill.help.first()?.change.lines;
     let scenario = &drill.calm().scenario;
     let (system, _) = scenario.policies[0].system().filter(|_| scenario.behind.is_empty())?;
     let is_manifest = are_pods(system.name, &scenario.servers[0])
         && lines.iter().all(|line| !line.path.is_empty());
     let system = if is_manifest { MANIFEST } else { system.name };
-    let (_, usual, text) = RELOADS.iter().find(|(own, ..)| *own == system)?;
+    RELOADS.iter().find(|(own, ..)| *own == system).map(|(_, usual, text)| (*usual, *text))
+}
+
+/// What the file that gets the best line is mostly called.
+pub fn usual_file(drill: &Drill) -> &'static str {
+    reloads(drill).map_or("your file", |(usual, _)| usual)
+}
+
+/// How to test and reload the best line.
+pub fn reload(drill: &Drill) -> Option<String> {
+    let (usual, text) = reloads(drill)?;
     Some(text.replace("FILE", drill.file.as_ref().map_or(usual, |file| &file.name)))
+}
+
+/// The sides of each film of an accident: today beside the best line. What changes more than a policy needs a film of its own.
+pub fn films(drill: &Drill, fleet: &Fleet<'_>) -> Vec<Vec<Change>> {
+    let today = fleet.today.clone();
+    let Some(best) = drill.help.first() else { return vec![vec![today]] };
+    let best = Change { line: "with the change".to_owned(), ..best.change.clone() };
+    if fleet.parts(&best)[1].is_empty() && fleet.scenario.behind.is_empty() {
+        vec![vec![today, best]]
+    } else {
+        vec![vec![today], vec![best]]
+    }
 }
 
 /// The second one: `You carry 2.2 times today's traffic for hours.`

@@ -88,7 +88,7 @@ function showControls() {
     const each = film.free.map(({ policy }, side) => `${policy}: ${texts[side]}`);
     note.textContent = [differ ? each.join(', ') : '', input.disabled ? why : ''].filter(Boolean).join('. ');
   });
-  showAccident();
+  showDrill();
   showAbout();
   document.title = `lbsim: ${film.name}`;
   $('#undo').disabled = !past.length;

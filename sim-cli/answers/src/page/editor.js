@@ -47,6 +47,9 @@ function use(line, start, end, value) {
 function makeEditor() {
   const toml = $('#toml');
   toml.oninput = () => {
+    // No film of the drill replaces what is typed.
+    follows = false;
+    now.accident &&= { ...now.accident, isChanged: true };
     clearTimeout(typed);
     typed = setTimeout(check, 300);
   };

@@ -275,7 +275,6 @@ class Player {
       }
       const title = heading.querySelector('button') ?? heading;
       title.replaceChildren(...breakable(name));
-      title.title = name;
       sides.children[index].querySelector('p').textContent = name === policy ? about : `${policy}: ${about}`;
     });
   }
@@ -287,7 +286,7 @@ class Player {
       const label = document.createElement(onFault && event.fault !== null ? 'button' : 'span');
       const free = lanes.findIndex(end_s => end_s <= event.from_s), lane = free < 0 ? Math.min(2, lanes.length) : free;
       const end_s = lanes[lane] = event.to_s ?? duration_s;
-      label.textContent = `${capital(effect(event))}: ${targets(event)}`;
+      label.textContent = `${capital(effect(event))}${event.kind === 'restart' ? ' in turn' : ''}: ${targets(event)}`;
       label.title = event.text;
       label.style.left = `${100 * event.from_s / duration_s}%`;
       label.style.width = `${100 * (Math.min(end_s, duration_s) - event.from_s) / duration_s}%`;

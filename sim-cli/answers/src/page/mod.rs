@@ -14,8 +14,8 @@ macro_rules! files {
 
 /// Files that a document may name.
 const STYLES: [(&str, &str); 2] = files!("film.css" "page.css");
-const SCRIPTS: [(&str, &str); 10] = files!("picture.js" "film.js" "program.js" "accidents.js"
-    "controls.js" "lists.js" "editor.js" "story.js" "own.js" "page.js");
+const SCRIPTS: [(&str, &str); 11] = files!("picture.js" "film.js" "program.js" "accidents.js"
+    "share.js" "controls.js" "lists.js" "editor.js" "story.js" "own.js" "page.js");
 
 /// The document with the files that it names.
 pub fn whole(document: &str) -> String {

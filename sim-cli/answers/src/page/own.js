@@ -19,14 +19,15 @@ function makeOwn(questions) {
       }
     };
   }
-  /** Opens the scenario of an answer, or says what is wrong in the form. */
-  const open = async (path, body, edits = []) => {
-    const { toml, errors: [error] = [] } = await (await ask(path, body)).json();
+  /** The answer of the program; what is wrong stands in the form. */
+  const asked = async (path, request) => {
+    const answer = await (await ask(path, JSON.stringify(request))).json(), [error] = answer.errors ?? [];
     problem.replaceChildren(...coded(error ? `${capital(error.text)}.` : ''));
-    form.querySelectorAll('input').forEach((input, index) => input.setAttribute('aria-invalid', index === error?.question));
-    if (error) return form.querySelector('[aria-invalid=true]')?.focus();
+    return { ...answer, error };
+  };
+  const open = fleet => {
     dialog.close();
-    openFleet({ toml, edits }, true);
+    openFleet(fleet, true);
   };
   const failed = error => { problem.textContent = error.message; };
   form.onsubmit = event => {
@@ -34,20 +35,54 @@ function makeOwn(questions) {
     const answers = [...form.querySelectorAll('input')].map(input => input.value);
     const [system, balancers] = form.querySelectorAll('select');
     const edits = [...set('policy', quoted(system.value)), ...set('nodes.count', balancers.value)];
-    open('/new', JSON.stringify(answers), edits).catch(failed);
+    asked('/new', answers).then(({ toml, error }) => {
+      form.querySelectorAll('input').forEach((input, index) => { input.ariaInvalid = index === error?.question; });
+      if (error) form.querySelector('[aria-invalid=true]')?.focus();
+      else open({ toml, edits });
+    }).catch(failed);
   };
-  $('#import').onsubmit = event => {
+  makeImport(asked, open, failed);
+}
+
+/** A configuration says neither how many requests come, nor how busy servers are: the form asks once it has one. */
+function makeImport(asked, open, failed) {
+  const form = $('#import'), [area, chooser, more, ...inputs] = form.querySelectorAll('textarea, input, fieldset');
+  let name = '', read, typing;
+  const look = async () => {
+    const { value: text } = area;
+    const { found = '', lacks = [], error } = text.trim() ? await asked('/import', { text, answers: [null, null] }) : {};
+    if (text !== area.value) return;
+    read = error ? null : text;
+    more.hidden = !lacks.includes(true);
+    more.querySelector('p').textContent = `${found}. Its configuration does not say:`;
+    inputs.forEach((input, index) => { input.disabled = input.parentElement.hidden = !lacks[index]; });
+  };
+  for (const input of inputs) input.disabled = true;
+  area.oninput = () => {
+    clearTimeout(typing);
+    typing = setTimeout(() => look().catch(failed), 200);
+  };
+  area.onpaste = () => { name = ''; };
+  chooser.onchange = async () => {
+    [name, area.value] = [chooser.files[0]?.name ?? '', await chooser.files[0]?.text() ?? ''];
+    area.oninput();
+  };
+  const submit = async () => {
+    if (read !== area.value) await look();
+    if (read !== area.value || !form.reportValidity()) return;
+    const answers = inputs.map(({ disabled, value }, index) => disabled ? null : value + ['/s', '%'][index]);
+    const { toml, found, error } = await asked('/import', { text: read, answers });
+    if (!error) open({ toml, file: found && { name, text: read } });
+  };
+  form.onsubmit = event => {
     event.preventDefault();
-    open('/import', $('#import textarea').value).catch(failed);
-  };
-  $('#import input').onchange = async ({ target }) => {
-    $('#import textarea').value = await target.files[0]?.text() ?? '';
+    submit().catch(failed);
   };
 }
 
 /** Shows a fleet with all controls; one of the user then has its worst accident. */
-function openFleet({ toml, sides = [], edits = [] }, isOwn = false) {
-  const state = { token, toml, sides, edits, accident: null, isOwn, seeks: isOwn };
+function openFleet({ toml, sides = [], edits = [], file }, isOwn = false) {
+  const state = { token, toml, sides, edits, accident: null, fleet: { toml, edits, file }, isOwn, follows: isOwn };
   if (film) history.pushState(state, '', '#fleet');
   else history.replaceState(state, '');
   arrive();

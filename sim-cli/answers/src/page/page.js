@@ -3,7 +3,7 @@
 
 function makeBar() {
   $('#samples').onclick = chooseSample;
-  $('#docs').hidden = !isSite;
+  document.body.classList.toggle('site', isSite);
   $('#open-own').onclick = () => $('#own').showModal();
   $('#undo').onclick = undo;
   document.addEventListener('keydown', event => {
@@ -14,12 +14,9 @@ function makeBar() {
   });
   $('#save').onclick = () => save(now.toml);
   $('#copy').onclick = () => copy(now.toml, 'Copied.');
-  $('#link').onclick = async () => {
-    const state = await pack({ ...now, t: player.t });
-    const link = `${location.href.split('#')[0]}#`;
-    if (isSite) copy(link + state, 'Copied. The link holds the whole fleet; no server has it.');
-    else copy(`${link}${token}.${state}`, 'Copied. The link works while this lbsim ui runs.');
-  };
+  $('#link').onclick = async () => copyLink(await link(player.t));
+  $('#share-it').onclick = () => share().catch(error => tell(`No picture: ${error.message}`));
+  $('#notice').onclick = () => tell('');
   for (const button of document.querySelectorAll('.more')) {
     button.onclick = () => {
       const isOpen = button.parentElement.classList.toggle('all');
@@ -44,7 +41,7 @@ const player = new Player($('#film'), { keys: document, onFrame: showMoment });
 const PLACE = /^(?:(.*)\.)?(start|fleet|tour-\d+|sample\.[\w-]+)$/;
 /** Shows what the address names, or the fleet that was here before. */
 function arrive() {
-  const [name, sample] = location.hash.slice(1).split('.'), { t = 0, isOwn, seeks = false, ...kept } = history.state ?? {};
+  const [name, sample] = location.hash.slice(1).split('.'), { t = 0, ...kept } = history.state ?? {};
   history.replaceState({ ...history.state, token }, '');
   const number = Number(/^tour-(\d+)$/.exec(name)?.[1]) - 1;
   if (tour[number]) return showStep(number);
@@ -52,18 +49,17 @@ function arrive() {
   const state = kept.toml ? kept : { toml, sides: [], accident: null };
   if (!state.toml) return showStart();
   show('fleet');
-  for (const part of $('#accidents').querySelectorAll('div, p')) part.replaceChildren();
-  listed = null;
-  const hasList = isOwn ?? Boolean(state.accident);
-  for (const part of document.querySelectorAll('#controls details')) part.open = hasList === (part.id === 'accidents');
-  [past, seeksWorst, player.t] = [[], seeks, t];
+  [past, isOwn, follows, player.t] = [[], Boolean(state.isOwn), Boolean(state.follows), t];
+  $('#list').replaceChildren();
+  for (const part of document.querySelectorAll('#controls details')) part.open = isOwn === (part.id === 'accidents');
   player.play(player.moves);
+  last = null; // The film is still that of another fleet.
   change('open', () => state);
 }
 
 async function start() {
   const hash = location.hash.slice(1), [, before = '', place = ''] = PLACE.exec(hash) ?? [hash, hash];
-  const [secret, link] = isSite ? ['', before] : before.split('.'), kept = history.state ?? {};
+  const [secret, packed] = isSite ? ['', before] : before.split('.'), kept = history.state ?? {};
   token = secret || kept.token;
   history.replaceState({ ...kept, token }, '', location.pathname + (place && `#${place}`));
   const choices = await (await ask('/choices')).json();
@@ -73,16 +69,17 @@ async function start() {
   makeFaults();
   makeEditor();
   makeOwn(choices.questions);
-  $('#accidents').ontoggle = () => film && $('#accidents').open && waitForRun(0);
+  $('#accidents').ontoggle = () => film && last && keepDrilling();
   addEventListener('popstate', () => {
     const hash = location.hash.slice(1);
     if (hash && !PLACE.test(hash)) return location.reload(); // A link to a fleet.
     arrive();
     $('#title').focus({ preventScroll: true }); // What a keyboard reaches next, and what is read aloud.
   });
-  if (link) {
-    const state = await unpack(link).catch(() => { throw new Error('This link is damaged: copy all of it.'); });
-    history.replaceState({ token, ...state }, '');
+  if (packed) {
+    const state = await unpack(packed).catch(() => { throw new Error('This link is damaged: copy all of it.'); });
+    const { toml, sides, t, fleet = { toml, edits: [] }, accident } = state;
+    history.replaceState({ token, toml, sides, t, fleet, accident: accident ? { ...accident, isLinked: true } : null }, '');
   }
   if (!choices.own || history.state.toml || place) return arrive();
   openFleet(choices.own, true);

@@ -29,16 +29,29 @@ const latency = ({ timeout_ms }, ms) => timeout_ms && ms >= timeout_ms ? `over $
 const hueOf = index => 'abcde'[index % 5];
 const capital = text => text[0].toUpperCase() + text.slice(1);
 const countOf = ids => total(ids.map(([first, last]) => last + 1 - first));
-/** `server 3`, `servers 3 to 5`, `servers 1, 4 and 7`, `12 servers`, `server 3 of database`. */
-function targets({ kind, of, ids, fleet }) {
+const listOf = ids => ids.flatMap(([first, last]) => Array.from({ length: last + 1 - first }, (_, k) => first + k));
+/** `server 3`, `servers 3 to 5`, `servers 1, 4 and 7`, `12 servers`, `server 3 of database`, `server 3 of 40`. */
+function targets({ kind, of, ids, fleet, among }) {
   const noun = of === 'nodes' ? 'load balancer' : 'server', [[first, last] = []] = ids;
-  const whose = fleet ? ` of ${fleet}` : '';
+  const whose = (among ? ` of ${number(among)}` : '') + (fleet ? ` ${among ? 'in' : 'of'} ${fleet}` : '');
   if (kind === 'reconnect') return `all connections${whose}`;
   if (countOf(ids) === 1) return `${noun} ${first}${whose}`;
-  if (ids.length === 1) return `${noun}s ${first} to ${last}${whose}`;
+  if (ids.length === 1 && countOf(ids) > 2) return `${noun}s ${first} to ${last}${whose}`;
   if (countOf(ids) > 5) return `${number(countOf(ids))} ${noun}s${whose}`;
-  const all = ids.flatMap(([first, last]) => first === last ? [first] : [first, last]);
+  const all = listOf(ids);
   return `${noun}s ${all.slice(0, -1).join(', ')} and ${all.at(-1)}${whose}`;
+}
+/** Servers in a frame, without those that may be added. */
+const present = ({ state }) => state.filter(each => each !== ABSENT).length;
+/** A fault with those that it hits in a frame: servers restart in turn. */
+function inFrame(event, { frames }, i) {
+  if (event.kind !== 'restart') return event;
+  const ids = [];
+  for (const k of listOf(event.ids).filter(k => frames[i].state[k])) {
+    if (ids.at(-1)?.[1] === k - 1) ids.at(-1)[1] = k;
+    else ids.push([k, k]);
+  }
+  return { ...event, ids, among: present(frames[i]) };
 }
 function effect({ kind, silent, factor }) {
   if (kind === 'slow' && factor) return `${+factor.toPrecision(3)} times slower`;
@@ -75,11 +88,12 @@ function sentence(film, i) {
   const { sides } = film, time_s = (i + 1) * film.step_s;
   if (i === film.frames - 1 && film.results) return outcome(film);
   const slowest = each('p99 latency', sides.map(side => latency(side, side.p99[i])));
-  const event = film.events.filter(event => event.from_s <= time_s).at(-1);
+  const newest = film.events.findLast(event => event.from_s <= time_s);
   const whose = sides.length > 1 && !film.isChain ? ' for each policy' : '';
   const rate = film.requests_per_s ? `${number(film.requests_per_s)} requests/s${whose}. ` : '';
-  if (!event) return rate + slowest;
-  const whom = targets(event), are = countOf(event.ids) === 1 ? 'is' : 'are';
+  if (!newest) return rate + slowest;
+  const event = inFrame(newest, sides.find(side => hits(newest, side)), i), isNobody = event.among && !event.ids.length;
+  const whom = isNobody ? 'no server' : targets(event), are = isNobody || countOf(event.ids) === 1 ? 'is' : 'are';
   const what = `${capital(whom)} ${are} ${isOn(event, time_s) ? effect(event) : 'back to normal'}.`;
   const there = column => total(event.ids.map(([first, last]) => total(column.subarray(first, last + 1))));
   if (event.of === 'servers') {
@@ -113,8 +127,7 @@ function round(value) {
 
 /** A cleared canvas to draw on; lengths are CSS pixels. */
 class Pen {
-  constructor(canvas, ink) {
-    const { clientWidth: width, clientHeight: height } = canvas, ratio = devicePixelRatio || 1;
+  constructor(canvas, ink, { width = canvas.clientWidth, height = canvas.clientHeight, ratio = devicePixelRatio || 1 } = {}) {
     const [across, down] = [width, height].map(length => Math.round(length * ratio));
     if (canvas.width !== across || canvas.height !== down) Object.assign(canvas, { width: across, height: down });
     Object.assign(this, { width, height, ink, context: canvas.getContext('2d') });
@@ -122,8 +135,21 @@ class Pen {
     this.context.clearRect(0, 0, width, height);
   }
 
-  write(text, x, y, { align = 'left', colour = 'soft', size = .86, weight = 400, halo = 0 } = {}) {
-    this.context.font = `${weight} ${size * this.ink.rem}px ${this.ink.font}`;
+  take({ size = .86, weight = 400, font = this.ink.font }) {
+    this.context.font = `${weight} ${size * this.ink.rem}px ${font}`;
+  }
+
+  /** The lines of a text that is at most so wide. */
+  wrapped(text, width, style) {
+    this.take(style);
+    return text.split('\n').flatMap(line => line.split(/(?<=\S) (?=\S)/).reduce((lines, word) => {
+      const longer = `${lines.at(-1)} ${word}`;
+      return lines.length && this.context.measureText(longer).width <= width ? lines.with(-1, longer) : [...lines, word];
+    }, []));
+  }
+
+  write(text, x, y, { align = 'left', colour = 'soft', halo = 0, ...style } = {}) {
+    this.take(style);
     this.context.textAlign = align;
     const half = align === 'center' ? this.context.measureText(text).width / 2 : 0;
     if (half) x = between(half, x, this.width - half); // Whole texts, also at the edge.
@@ -200,7 +226,7 @@ function drawColumns(pen, film, index, i, { t, speed, tallest, moves, chosen }) 
     pen.write(number(count), x, tops[k] - rem * .4, style);
     end = x + rem * 1.8;
   });
-  drawNames(pen, film, side, t, pitch, foot);
+  drawNames(pen, film, side, i, t, pitch, foot);
   const names = new Path2D(), held = (chosen[1] + 1 - chosen[0]) * pitch, wide = Math.max(held - 2, rem);
   const start = between(1, chosen[0] * pitch + (held - wide) / 2, width - wide - 1);
   if (held) names.roundRect(start, foot + 4, wide, rem * 1.05, 3);
@@ -231,7 +257,7 @@ function rain(film, { frames, requests_per_s }, i, { t, speed, tops, left, wide 
 }
 
 /** Numbers and zones of the servers, and what faults make of them. */
-function drawNames(pen, { events }, side, t, pitch, foot) {
+function drawNames(pen, { events }, side, i, t, pitch, foot) {
   const { width, ink: { rem } } = pen;
   pen.bar('line', 0, foot + 1, width, 1);
   const size = pitch < 22 ? .68 : .86, every = round(rem * 1.5 * size / pitch);
@@ -242,9 +268,8 @@ function drawNames(pen, { events }, side, t, pitch, foot) {
     pen.bar('line', first * pitch, foot, 1, rem * 2.4);
     pen.write(name, first * pitch + 4, foot + rem * 2.15, { size: .8 });
   }
-  const isHere = event => event.of === 'servers' && event.ids.length && hits(event, side);
-  const happens = events.filter(event => isHere(event) && isOn(event, t));
-  const labels = happens.map(event => {
+  const happens = events.filter(event => event.of === 'servers' && hits(event, side) && isOn(event, t));
+  const labels = happens.map(event => inFrame(event, side, i)).filter(({ ids }) => ids.length).map(event => {
     for (const [first, last] of event.ids) pen.bar('ink', first * pitch + 1, foot + 1, (last + 1 - first) * pitch - 2, 2);
     return [(event.ids[0][0] + event.ids.at(-1)[1] + 1) / 2 * pitch, effect(event)];
   });

@@ -15,8 +15,8 @@ const milliseconds = time_s => quoted(`${Math.round(time_s * 1000)}ms`);
 
 let token, film;
 /** What the film was made of: `toml`, the policies of its `sides` (none: the first two of the scenario), and the
- *  `accident` of the list that happens, if so. */
-let now = { toml: '', sides: [], accident: null };
+ *  `accident` of the list that happens, if so. `fleet` is what accidents happen to: `toml`, the `edits` since, and the user's `file`. */
+let now = { toml: '', sides: [], accident: null, fleet: null };
 let past = [];
 
 // ---- Program ----------------------------------------------------------------------------------------------------
@@ -51,9 +51,11 @@ async function unpack(text) {
 
 const wanted = new Map();
 let isAsking = false, running, last;
-/** Asks for a new film. `make()` gives what is new: `toml`, `sides`, `edits` or `accident`. While a film is made, only
- *  the newest change with the same `key` waits. */
+/** Asks for a new film. `make()` gives what is new: `toml`, `sides`, `edits`, `accident` or `fleet`; or nothing. While a film
+ *  is made, only the newest change with the same `key` waits. All but `drill` and `open` are the user's. */
 async function change(key, make) {
+  if (key === 'drill' && errors.length) return;
+  if (!['drill', 'open'].includes(key)) follows = false;
   if (errors.length && !['text', 'undo', 'open'].includes(key)) return tell('First correct the scenario, or undo.');
   wanted.set(key, make);
   if (isAsking) return;
@@ -61,7 +63,8 @@ async function change(key, make) {
   for (const [key, make] of wanted) {
     wanted.delete(key);
     try {
-      await simulate(key, await make());
+      const next = make();
+      if (next) await simulate(key, next);
     } catch (error) {
       if (error.name === 'AbortError') continue;
       tell(!isSite && error instanceof TypeError ? 'No answer: lbsim ui has ended, or another tab uses it.' : error.message);
@@ -71,16 +74,27 @@ async function change(key, make) {
   isAsking = false;
 }
 
-async function simulate(key, { toml, sides = now.sides, edits = [], accident = withEdits(now.accident, edits) }) {
+/** Whether an edit is of the fleet: faults and other policies are those of one film. */
+const lasts = ({ set, remove }) => !(set ?? remove ?? 'faults').startsWith('faults');
+
+async function simulate(key, { toml, sides = now.sides, edits = [], accident, fleet }) {
+  const isChanged = key === 'text' || !edits.every(lasts);
+  if (accident === undefined) accident = now.accident && isChanged ? { ...now.accident, isChanged } : now.accident;
+  fleet ??= toml === undefined || accident
+    ? { ...now.fleet, edits: [...now.fleet.edits, ...edits.filter(lasts)] }
+    : { toml, edits, file: key === 'text' ? now.fleet?.file : undefined };
   running?.abort();
   stopRun();
   running = new AbortController();
   const response = await ask('/film', JSON.stringify({ toml: toml ?? now.toml, sides, edits }), running.signal);
   if (response.status === 422) return refuse(await response.json(), toml, key);
   const next = await player.show(response.body);
-  if (film && !['undo', 'open', last].includes(key)) past.push(now);
-  [film, last] = [next, key];
-  now = { toml: film.scenario, sides, accident };
+  // The line that joins an accident is no step to undo.
+  const step = key !== 'drill' ? key : now.accident ? last : 'accident';
+  if (film && !['undo', 'open', last].includes(step)) past.push(now);
+  [film, last] = [next, step];
+  now = { toml: film.scenario, sides, accident, fleet };
+  keepDrilling(key === 'open' ? 0 : 700);
   if (key !== 'text') write(now.toml);
   showErrors([]);
   showControls();
@@ -90,13 +104,13 @@ async function simulate(key, { toml, sides = now.sides, edits = [], accident = w
   });
   // Films follow each other as fast as they can be seen; one that takes longer gives way to a newer one.
   const late = new Promise(resolve => setTimeout(resolve, 500, 'late'));
-  if (await Promise.race([next.shown, late]) === 'late') tell('Simulating …');
+  if (await Promise.race([next.shown, late]) === 'late' && key !== 'drill') tell('Simulating …');
 }
 
 /** Errors of a text stand in it. Those of a control change nothing. */
 function refuse({ errors: found, toml: edited }, toml, key) {
   const isTyped = key === 'text', isOpening = key === 'open';
-  if (isOpening) seeksWorst = false; // The film is that of another fleet.
+  if (isOpening) follows = false; // The film is that of another fleet.
   else if (film) waitForRun();
   const large = found.find(({ fix }) => fix?.includes('`lbsim run`'));
   if (large && !isTyped) {
@@ -132,17 +146,30 @@ function handOver({ text, allowed }, toml) {
 }
 
 const fileName = toml => `${/^name *= *"([\w.-]+)"/m.exec(toml)?.[1] ?? 'fleet'}.toml`;
-function save(toml) {
-  const href = URL.createObjectURL(new Blob([toml]));
-  make('a', { href, download: fileName(toml) }).click();
+const save = toml => download(new File([toml], fileName(toml)));
+function download(file) {
+  const href = URL.createObjectURL(file);
+  make('a', { href, download: file.name }).click();
   URL.revokeObjectURL(href);
 }
-function copy(text, said) {
-  navigator.clipboard.writeText(text).then(() => tell(said), () => tell('The browser does not allow copying.'));
+/** Copies a text or a picture. */
+async function copy(what, said) {
+  try {
+    const { clipboard } = navigator;
+    await (what instanceof Blob ? clipboard.write([new ClipboardItem({ [what.type]: what })]) : clipboard.writeText(what));
+    tell(said);
+    setTimeout(() => $('#notice').textContent === said && tell(''), 4000);
+  } catch {
+    tell('The browser does not allow copying.');
+  }
 }
 
+/** A message lies over the page, so that nothing moves. */
 function tell(text) {
-  $('#notice').replaceChildren(...coded(text));
+  const notice = $('#notice');
+  notice.replaceChildren(...coded(text));
+  notice.togglePopover(false); // What is shown last lies over dialogs too.
+  notice.togglePopover(Boolean(text));
   if (!player.film && text) $('.sentence').textContent = text;
 }
 

@@ -4,25 +4,38 @@
 let tour = [], opening;
 const isStory = () => document.body.dataset.view === 'story';
 
-/** The comment at the top of a scenario, as sentences and as lines that are to be checked. */
+/** The comment at the top of a scenario: its `text`; of an import also what was `read`, and what is `open`. */
 function comment(toml) {
-  const lines = toml.slice(0, toml.search(/^[^#]/m)).split('\n').map(line => line.slice(2)).filter(Boolean);
-  const isOpen = line => line.startsWith('to check: ');
-  const asked = [...toml.matchAll(/^ask = "(.*)"$/gm)].map(([, question]) => question);
-  return {
-    text: lines.filter(line => !isOpen(line)).join(' '),
-    open: [...new Set(asked), ...lines.filter(isOpen).map(line => line.slice(10))],
+  const all = toml.slice(0, toml.search(/^[^#]/m)).split('\n').map(line => line.slice(2)).filter(Boolean);
+  const isOpen = line => line.startsWith('to check: '), lines = all.filter(line => !isOpen(line));
+  const read = lines.splice(lines.some(line => /[^.]\.( |$)/.test(line)) ? Infinity : 1);
+  return { text: lines.join(' '), read, open: all.filter(isOpen).map(line => line.slice(10)) };
+}
+
+/** What no file says: each question without the command that answers it, and the value that stands in. */
+function guesses(toml) {
+  const guess = ([, question, value]) => {
+    const us = /^"(\d+)us"$/.exec(value)?.[1];
+    return [question.replace(/ \(.*\)/, ''), us ? duration(us / 1000) : value.replaceAll('"', '')];
   };
+  return [...new Map(Array.from(toml.matchAll(/^ask = "(.*?\?).*\nkey = .*\nvalue = (.*)$/gm), guess))];
 }
 
 /** What the scenario says about itself. */
 function showAbout() {
-  const { text, open } = comment(now.toml);
-  $('#about').replaceChildren(
+  const { text, read, open } = comment(now.toml), guessed = guesses(now.toml), about = $('#about');
+  if (about.shown === (about.shown = JSON.stringify([film.name, text, read, open, guessed]))) return; // What is unfolded stays so.
+  const folded = (title, items) => make('details', { hidden: !items.length },
+    make('summary', {}, title), make('ul', {}, ...items.map(item => make('li', {}, ...item))));
+  about.replaceChildren(
     make('h3', {}, film.name),
-    make('p', {}, ...coded(text)),
-    make('p', { hidden: !open.length }, 'To check, in the TOML:'),
-    make('ul', {}, ...open.map(line => make('li', {}, ...coded(line)))),
+    make('p', {}, ...coded(typeset(text))),
+    folded(`This rests on ${guessed.length} guess${guessed.length > 1 ? 'es' : ''}`, guessed.length ? [
+      ...guessed.map(([question, value]) => [...coded(question), ' ', make('b', {}, value)]),
+      ['You can change them in the scenario.'],
+    ] : []),
+    folded(`To check (${open.length})`, open.map(coded)),
+    folded('What was read', read.map(coded)),
   );
 }
 
@@ -32,7 +45,8 @@ function show(view) {
   const isFleet = view === 'fleet';
   Object.assign(player.options, isFleet ? FLEET : { onPolicy: null, onServers: null, onFault: null });
   player.chosen = [0, -1];
-  search?.abort();
+  stopDrill();
+  isOwn = follows = false;
   if (!isFleet) stopRun();
   tell('');
 }
@@ -44,7 +58,7 @@ function showStart() {
   $('#begin').append(
     make('a', { className: 'main', href: '#tour-1' }, 'Take the tour'),
     make('button', { className: 'plain', onclick: () => $('#own').showModal() }, 'Your own fleet'),
-    make('p', {}, ...coded('lbsim simulates load balancers as they are, also your own, on your machine: `pip install lbsim`.')),
+    make('p', { className: 'on-site' }, 'It all runs in your browser. For your logs, ', make('a', { href: 'README.html' }, 'install lbsim'), '.'),
   );
 }
 

@@ -181,8 +181,7 @@ fn notes(drill: &Drill) -> String {
 
 /// The accidents that hurt, today beside the best change, as long as there is room.
 fn films(drill: &Drill, fleet: &Fleet<'_>, make: &MakeFilm<'_>, mut room: usize) -> String {
-    let best = drill.help.first().map(|help| help.change.clone());
-    let policies: Vec<_> = std::iter::once(fleet.today.clone()).chain(best).collect();
+    let policies = summary::films(drill, fleet).remove(0);
     let mut text = String::new();
     for Row { accident, points } in drill.hurting() {
         let Ok(scenario) = fleet.scenario(accident, &policies) else { continue };

@@ -1,81 +1,147 @@
-//! What accidents do to the fleet on the page, and what the film of one needs.
+//! A drill for the page: what `lbsim drill` says, in a line of JSON whenever more is known.
 
+use lbsim_import::proxy::edit::Configured;
 use serde_json::{Value, json};
 use sim_core::base::time::seconds;
-use sim_core::config::Accident;
 use sim_core::document::overrides::SYSTEM;
-use sim_core::report::Point;
 
-use crate::drill::{Change, Fleet, failed, glance, p99, remedy, share, worst_with};
+use crate::drill::summary::{self, capital, felt};
+use crate::drill::{self, Change, Drill, Fleet, Help, Row, failed, glance, p99, share, text};
 use crate::output::Failure;
+use crate::output::number::counted;
 use crate::scenario::has_any;
 
 /// Keys of a scenario that an accident leaves no room for: other words for its policies, other faults, and bounds that may be on
 /// policies that are not shown.
 const REMOVED: [&str; 3] = [SYSTEM, "chaos", "expect"];
+/// The page hears of accidents once about so many requests are simulated, two seconds of a browser,
+const REQUESTS: f64 = 1.5e6;
+/// or of so many.
+const ACCIDENTS_LEAST: usize = 2;
 
-/// How today's policy does in each accident, the worst first.
-pub fn all(fleet: &Fleet<'_>) -> Result<Value, Failure> {
-    let (objective, rows) = glance(fleet)?;
-    let row = objective.worst_first(&rows).into_iter().map(|row| {
-        let row = &rows[row];
-        let point = &row.points[0];
-        json!({
-            "name": row.accident.name,
-            "mark": objective.mark(point).sign(),
-            "failed": share(failed(point)),
-            "p99": p99(point),
-        })
-    });
-    Ok(json!({ "accidents": row.collect::<Vec<_>>(), "objective": objective.text() }))
+const GUESSED: &str = "How much more traffic you carry, and how few servers do, nobody can tell from guesses. An access log settles them.";
+
+/// How far a drill is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Known {
+    SomeAccidents,
+    Accidents,
+    Line,
+    All,
 }
 
-/// The edits that make an accident of the scenario, under today's policy and the change that helps most.
-pub fn one(fleet: &Fleet<'_>, accident: &Accident, toml: &str) -> Result<Value, Failure> {
-    let tried = remedy(fleet, accident)?;
-    let harm = match tried.get(1) {
-        Some((change, _)) => worst_with(fleet, change)?,
-        None => None,
+pub struct Drilled<'a> {
+    pub fleet: &'a Fleet<'a>,
+    pub toml: &'a str,
+    /// The user's configuration. Its name is empty if it was pasted.
+    pub file: Option<Configured>,
+}
+
+/// What must stand wherever the line does.
+fn careful(Help { change, costs, .. }: &Help) -> String {
+    let worse = match costs.len() {
+        0 => String::new(),
+        costs => format!("It makes {} worse.", counted(costs as u64, "other accident")),
     };
-    let harm = harm.map(|(accident, points)| {
-        let what = instead(&points[0], &points[1]);
-        format!(" But it does harm in another accident ({}): {what}.", accident.name)
-    });
-    let changes: Vec<Change> = tried.iter().map(|(change, _)| change.clone()).collect();
-    let removed = REMOVED.iter().filter(|key| has_any(toml, &[key]));
-    let removed = removed.map(|key| json!({ "remove": key }));
-    let settings = fleet.settings(accident, &changes).into_iter();
-    let set = settings.map(|(key, value)| json!({ "set": key, "to": value }));
-    Ok(json!({
-        "edits": removed.chain(set).collect::<Vec<_>>(),
-        "sides": changes.iter().map(|change| &change.line).collect::<Vec<_>>(),
-        "begin_s": seconds(fleet.begin_ns()),
-        "text": text(&tried) + &harm.unwrap_or_default(),
-    }))
+    (worse + &change.careful()).trim_start().to_owned()
 }
 
-/// `0.3 % of the requests fail instead of 30 %`
-fn instead(old: &Point, new: &Point) -> String {
-    let [before, now] = [old, new].map(|point| share(failed(point)));
-    if before == now {
-        format!("p99 {} instead of {}", p99(new), p99(old))
-    } else {
-        format!("{now} of the requests fail instead of {before}")
+impl Drilled<'_> {
+    /// Each step uses the runs of those before it.
+    pub fn tell(&self, told: &dyn Fn(Value) -> Result<(), Failure>) -> Result<(), Failure> {
+        let Self { fleet, .. } = self;
+        let all = fleet.accidents.len();
+        let step = ((REQUESTS / fleet.requests) as usize).max(ACCIDENTS_LEAST);
+        for count in (step..all).step_by(step).chain([all]) {
+            let (objective, rows) = glance(fleet, count)?;
+            let known = if count < all { Known::SomeAccidents } else { Known::Accidents };
+            told(self.line(Drill { objective, rows, ..Drill::default() }, known))?;
+        }
+        let advice = drill::advice(fleet, &|_| ())?;
+        if self.is_guessed() {
+            return told(self.line(advice, Known::All));
+        }
+        told(self.line(advice, Known::Line))?;
+        told(self.line(drill::drill(fleet, &|_| ())?, Known::All))
     }
-}
 
-/// ``"`balance random`: 0.3 % of the requests fail instead of 30 %."``
-fn text(tried: &[(Change, Point)]) -> String {
-    let (_, today) = &tried[0];
-    let Some((change, best)) = tried.get(1) else {
-        return format!(
-            "{} of the requests fail, p99 {}. No known change of the configuration does better.",
-            share(failed(today)),
-            p99(today)
-        );
-    };
-    let careful = change.careful();
-    let places: Vec<&str> = change.places().map(|(place, _)| place).collect();
-    let places = places.join(", and ");
-    format!("`{}`: {}. Write it {places}.{careful}", change.line, instead(today, best))
+    fn is_guessed(&self) -> bool {
+        !self.fleet.scenario.guesses_of_load().is_empty()
+    }
+
+    fn line(&self, mut drill: Drill, known: Known) -> Value {
+        // The page has room for one.
+        drill.help.truncate(1);
+        drill.file = self.file.clone().map(|mut file| {
+            if file.name.is_empty() {
+                summary::usual_file(&drill).clone_into(&mut file.name);
+            }
+            file
+        });
+        let (drill, all) = (&drill, self.fleet.accidents.len());
+        let accident = |(place, row)| self.accident(drill, row, known, place == 0);
+        let steps =
+            drill.help.iter().flat_map(|best| summary::steps(drill.file.as_ref(), &best.change));
+        let steps = steps.map(|step| json!({ "what": step.what, "lines": step.lines }));
+        let next = match known {
+            Known::SomeAccidents => {
+                Some(format!("{} of {} tried", drill.rows.len(), counted(all as u64, "accident")))
+            }
+            Known::Accidents => Some("Searching for the line that helps most".to_owned()),
+            Known::Line => Some("Working out your reserve".to_owned()),
+            Known::All => None,
+        };
+        let guessed = self.is_guessed().then(|| GUESSED.to_owned());
+        let reserve =
+            [summary::traffic(drill), summary::servers(drill), guessed].into_iter().flatten();
+        json!({
+            "accidents": drill.worst_first().enumerate().map(accident).collect::<Vec<_>>(),
+            "hurts": !drill.broken(0).is_empty(),
+            "has_all": known >= Known::Accidents,
+            "has_advice": known >= Known::Line,
+            "next": next,
+            "objective": drill.objective.text(),
+            "begin_s": seconds(self.fleet.begin_ns()),
+            "steps": steps.collect::<Vec<_>>(),
+            "careful": drill.help.first().map(careful),
+            "reload": summary::reload(drill),
+            "reserve": reserve.collect::<Vec<_>>(),
+        })
+    }
+
+    /// What clients notice today and with the best line, and the films that show it.
+    fn accident(&self, drill: &Drill, row: &Row, known: Known, is_worst: bool) -> Value {
+        let Row { accident, points } = row;
+        let own = format!("{}. {}.", capital(&accident.name), capital(&felt(drill, &points[0])));
+        let leads = is_worst && known >= Known::Accidents;
+        let outcome = if drill.broken(0).is_empty() {
+            leads.then(|| {
+                format!("That is: {}. This one comes closest: {own}", drill.objective.text())
+            })
+        } else {
+            let with = drill.help.first().map(|_| felt(drill, &points[1]));
+            let with = with.map(|felt| format!("With the change {felt}. ")).unwrap_or_default();
+            // No table has letters here.
+            (known >= Known::Line).then(|| with + &text::verdict(drill).replace(" (A)", ""))
+        };
+        let figures = points[..=drill.help.len()].iter().map(|point| {
+            let mark = drill.objective.mark(point);
+            json!({ "mark": mark.sign(), "failed": share(failed(point)), "p99": p99(point) })
+        });
+        let film = |sides: &Vec<Change>| {
+            let removed = REMOVED.iter().filter(|key| has_any(self.toml, &[key]));
+            let removed = removed.map(|key| json!({ "remove": key }));
+            let settings = self.fleet.settings(accident, sides).into_iter();
+            let set = settings.map(|(key, value)| json!({ "set": key, "to": value }));
+            let sides: Vec<&String> = sides.iter().map(|change| &change.line).collect();
+            json!({ "edits": removed.chain(set).collect::<Vec<_>>(), "sides": sides })
+        };
+        json!({
+            "name": accident.name,
+            "title": if leads { summary::worst(drill) } else { own },
+            "outcome": outcome,
+            "figures": figures.collect::<Vec<_>>(),
+            "films": summary::films(drill, self.fleet).iter().map(film).collect::<Vec<_>>(),
+        })
+    }
 }

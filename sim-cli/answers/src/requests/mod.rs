@@ -4,6 +4,7 @@ mod accidents; // what they do to the fleet
 mod edit; // changes of a scenario's text
 mod opened; // the user's file
 
+use std::cell::RefCell;
 use std::io::{self, Cursor, Write};
 
 use anstream::adapter::strip_str;
@@ -11,12 +12,15 @@ use bench_harness::error::StoreError;
 use bench_harness::execute::Executor;
 use bench_harness::files;
 use bench_harness::film::{self, Film};
-use bench_harness::simulate::Task;
+use bench_harness::simulate::{EarlierRuns, Task};
+use bench_harness::sweep::replications::Shard;
+use lbsim_import::proxy::edit::Configured;
 use lbsim_import::{Files, Input, Known};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sim_core::config::{ConfigError, PRESETS, PolicyConfig, Preset, SYSTEMS, TraceConfig};
 
+use self::accidents::Drilled;
 use self::edit::Edit;
 pub use self::opened::Opened;
 use self::opened::{START, samples};
@@ -29,7 +33,7 @@ use crate::scenario::{Overrides, has_any};
 const ENDED: &str = "a newer request has ended this one";
 
 const NO_CONFIGURATION: &str =
-    "this is no configuration and no answer of Prometheus; `lbsim import` reads logs too";
+    "this is no configuration and no answer of Prometheus. For a log, see \"From access logs\"";
 
 /// Why a request has no result: status and errors.
 pub type Refusal = (u16, Value);
@@ -48,8 +52,24 @@ struct Request {
     sides: Vec<String>,
     /// The only run whose frames are asked for.
     run: Option<usize>,
-    /// An accident; none: all of them.
-    name: Option<String>,
+    /// Of a drill: the number of this worker, and how many there are.
+    worker: Option<(u32, u32)>,
+    /// The configuration that the scenario was made of.
+    file: Option<File>,
+}
+
+/// A file of the user. What was pasted has an empty name.
+#[derive(Deserialize)]
+struct File {
+    name: String,
+    text: String,
+}
+
+/// A configuration, and the answers to what it does not say: how many requests come, and how busy servers are.
+#[derive(Deserialize)]
+struct Pasted {
+    text: String,
+    answers: [Option<String>; 2],
 }
 
 /// What a policy does, without whose it is: `weighted turns` of `NGINX's default: weighted turns`. Others have it too.
@@ -67,30 +87,33 @@ fn created(body: &[u8]) -> Result<Value, Refusal> {
     questions::fleet(&answers).map(|toml| json!({ "toml": toml })).map_err(wrong)
 }
 
-/// A scenario from the configuration of a load balancer. Its comment says what was understood and what is to be checked. One that is
-/// a scenario already stays as it is.
+/// A scenario from the configuration of a load balancer, what was `found` in it, and which answers it `lacks`. Its comment says what
+/// was understood and what is to be checked. One that is a scenario already stays as it is.
 fn imported(body: &[u8]) -> Result<Value, Refusal> {
-    let text = str::from_utf8(body).map_err(|_| refusal(422, "this is no text"))?;
-    if has_any(text, &["servers"]) {
+    let Pasted { text, answers: [rate, busy] } = parsed(body)?;
+    if has_any(&text, &["servers"]) {
         return Ok(json!({ "toml": text }));
     }
-    let bytes = Box::new(Cursor::new(body.to_owned()));
+    let wrong = |problem: String| refusal(422, &problem);
+    let rate = rate.as_deref().map(str::parse).transpose().map_err(wrong)?;
+    let slots = busy.as_deref().map(str::parse).transpose().map_err(wrong)?;
     let mut files = Files::default();
-    let added = files.add(Input { name: "the configuration".to_owned(), bytes });
-    let imported = added.and_then(|()| match files.first_log() {
-        Some(_) => Err(NO_CONFIGURATION.to_owned()),
-        None => files.import(&Known::default(), &mut |_| Err(NO_CONFIGURATION.to_owned())),
-    });
-    let toml = imported.map(|imported| json!({ "toml": imported.scenario() }));
-    toml.map_err(|problem| refusal(422, &problem))
+    let bytes = Box::new(Cursor::new(text.into_bytes()));
+    files.add(Input { name: "the configuration".to_owned(), bytes }).map_err(wrong)?;
+    let imported = files.without_logs(&Known { slots, rate, ..Known::default() });
+    let imported = imported.ok_or_else(|| refusal(422, NO_CONFIGURATION))?.map_err(wrong)?;
+    let (toml, found) = (imported.scenario(), imported.found.first());
+    Ok(json!({ "toml": toml, "found": found, "lacks": imported.lacks() }))
 }
 
-/// Writes a film while it simulates it.
-pub type WriteFilm<'a> = dyn FnOnce(&Executor, &mut (dyn Write + Send)) -> io::Result<()> + 'a;
+/// Writes an answer while it simulates it.
+pub type WriteParts<'a> = dyn FnOnce(&Executor, &mut (dyn Write + Send)) -> io::Result<()> + 'a;
+/// Waits for the next line that another worker has written.
+pub type Hear = dyn Fn() -> io::Result<String>;
 
 pub enum Answer<'a> {
     Whole(Value),
-    Film(Box<WriteFilm<'a>>),
+    Parts(Box<WriteParts<'a>>),
 }
 
 fn parsed<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Refusal> {
@@ -140,18 +163,19 @@ impl Opened {
         })
     }
 
-    pub fn answer(
-        &self,
+    pub fn answer<'a>(
+        &'a self,
         path: &str,
         body: &[u8],
         executor: &Executor,
-    ) -> Result<Answer<'_>, Refusal> {
+        hear: &'a Hear,
+    ) -> Result<Answer<'a>, Refusal> {
         match path {
             "/film" => self.film(body, executor),
             "/run" => self.simulated(body, executor).map(Answer::Whole),
             "/new" => created(body).map(Answer::Whole),
             "/import" => imported(body).map(Answer::Whole),
-            "/drill" | "/accident" => self.drilled(body, executor).map(Answer::Whole),
+            "/drill" => self.drilled(body, hear),
             _ => Err(refusal(404, "there is no such page")),
         }
     }
@@ -175,15 +199,15 @@ impl Opened {
         let plan = self.plan(scenario, &toml).map_err(wrong)?;
         let traces = |config: &TraceConfig| self.trace(config);
         let scenario = finished(Task::whole(&plan, executor, &traces).settled())?;
-        Ok(Answer::Film(Box::new(move |executor, out| {
+        Ok(Answer::Parts(Box::new(move |executor, out| {
             let traces = &|config: &TraceConfig| self.trace(config);
             film::write(&Film { scenario: &scenario, toml: &toml, traces, run }, executor, out)
         })))
     }
 
     /// What `lbsim run` says of a scenario.
-    fn simulated(&self, toml: &[u8], executor: &Executor) -> Result<Value, Refusal> {
-        let toml = str::from_utf8(toml).map_err(|_| refusal(400, "the scenario is not UTF-8"))?;
+    fn simulated(&self, body: &[u8], executor: &Executor) -> Result<Value, Refusal> {
+        let Request { toml, .. } = &parsed(body)?;
         let wrong = |errors| faulty(toml, errors);
         let plan = self.plan(self.scenario(toml).map_err(wrong)?, toml).map_err(wrong)?;
         let traces = |config: &TraceConfig| self.trace(config);
@@ -191,45 +215,61 @@ impl Opened {
         Ok(answer::json::json(&finished(results)?, &self.traces.skipped()))
     }
 
-    /// How today's policy does in each accident, or with the `name` of one what its film needs.
-    fn drilled(&self, body: &[u8], executor: &Executor) -> Result<Value, Refusal> {
-        let Request { toml, edits, name, .. } = parsed(body)?;
+    /// Lines with what a drill knows so far, or with errors. Workers make the same search, each with its share of the runs: it writes
+    /// these as a list, and hears those of the others.
+    fn drilled<'a>(&'a self, body: &[u8], hear: &'a Hear) -> Result<Answer<'a>, Refusal> {
+        let Request { toml, edits, worker, file, .. } = parsed(body)?;
         let toml = self.edited(&toml, &edits)?;
-        let wrong = |errors| faulty(&toml, errors);
-        let read = |overrides: &Overrides| self.read(&toml, overrides);
-        let traces = |config: &TraceConfig| self.trace(config);
-        let simulate = |scenarios| {
-            let plan = self.plan_of(scenarios, &toml);
-            let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
-            let results = Task::whole(&plan, executor, &traces).results()?;
-            results.ok_or_else(|| Failure::new(EXIT_TEMPORARY, &ENDED))
-        };
-        let fleet = Fleet::new(&toml, &[], &read, &simulate).map_err(wrong)?;
-        let find = |name| fleet.accidents.iter().find(|accident| accident.name == name);
-        let answer = match name.map(find) {
-            None => accidents::all(&fleet),
-            Some(Some(accident)) => accidents::one(&fleet, accident, &toml),
-            Some(None) => return Err(refusal(422, "no accident has this name")),
-        };
-        answer.map_err(|Failure { code, text }| {
-            let status = if code == EXIT_TEMPORARY { 503 } else { 422 };
-            refusal(status, strip_str(&text).to_string().trim())
-        })
+        let shard = worker.filter(|(index, count)| index < count);
+        let shard = shard.map_or(Shard::WHOLE, |(index, count)| Shard { index, count });
+        Ok(Answer::Parts(Box::new(move |executor, out| {
+            let (out, earlier) = (RefCell::new(out), EarlierRuns::default());
+            let write = |line: &str| out.borrow_mut().write_all(format!("{line}\n").as_bytes());
+            let exchange = |own: &str| {
+                write(own)?;
+                (1..shard.count).map(|_| hear()).collect()
+            };
+            let read = |overrides: &Overrides| self.read(&toml, overrides);
+            let traces = |config: &TraceConfig| self.trace(config);
+            let simulate = |scenarios| {
+                let plan = self.plan_of(scenarios, &toml);
+                let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
+                let task = Task::whole(&plan, executor, &traces);
+                let results = Task { shard, earlier: Some(&earlier), ..task }.shared(&exchange)?;
+                results.ok_or_else(|| Failure::new(EXIT_TEMPORARY, &ENDED))
+            };
+            let fleet = &match Fleet::new(&toml, &[], &read, &simulate) {
+                Ok(fleet) => fleet,
+                Err(errors) => return write(&faulty(&toml, errors).1.to_string()),
+            };
+            let file =
+                file.and_then(|own| Configured::new(own.name, &own.text, &fleet.scenario.name));
+            let told = |line: Value| Ok(write(&line.to_string())?);
+            Drilled { fleet, toml: &toml, file }.tell(&told).or_else(|Failure { text, .. }| {
+                let text = strip_str(&text).to_string();
+                write(&refusal(422, text.trim().trim_start_matches("error: ")).1.to_string())
+            })
+        })))
     }
 }
 
 /// Writes a status and the answer of one request, with samples alone and on one thread.
-pub fn answer_once(path: &str, body: &str, mut out: impl Write + Send) -> io::Result<()> {
+pub fn answer_once(
+    path: &str,
+    body: &str,
+    hear: &Hear,
+    mut out: impl Write + Send,
+) -> io::Result<()> {
     let opened = Opened::new(None).map_err(io::Error::other)?;
     let executor = Executor::new(Some(1));
     let answer = match path {
         "/choices" => Ok(Answer::Whole(opened.choices())),
-        path => opened.answer(path, body.as_bytes(), &executor),
+        path => opened.answer(path, body.as_bytes(), &executor, hear),
     };
     match answer {
-        Ok(Answer::Film(film)) => {
+        Ok(Answer::Parts(write)) => {
             writeln!(out, "200")?;
-            film(&executor, &mut out)
+            write(&executor, &mut out)
         }
         Ok(Answer::Whole(answer)) => writeln!(out, "200\n{answer}"),
         Err((status, errors)) => writeln!(out, "{status}\n{errors}"),
