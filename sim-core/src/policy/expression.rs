@@ -57,6 +57,7 @@ impl Parameters for ExpressionConfig {
             turns: (0..fleet.servers).map(|_| stream.next_u32().into()).collect(),
             turn: u32::MAX.into(),
             drawn: Vec::new(),
+            values: vec![[None; 2]; if self.lowest.ages { 0 } else { fleet.servers as usize }],
         })
     }
 }
@@ -70,6 +71,8 @@ struct Lowest {
     turns: Vec<u64>,
     turn: u64,
     drawn: Vec<ServerId>,
+    /// Of each server the last value for an even and an odd number of own requests: most servers go back and forth between two.
+    values: Vec<[Option<(ServerState, f64)>; 2]>,
 }
 
 /// What views do not hold.
@@ -105,10 +108,17 @@ impl Known {
 
 impl Policy for Lowest {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let Self { config, known, ranking, turns, drawn, .. } = self;
+        let Self { config, known, ranking, turns, drawn, values, .. } = self;
         let gate = config.capacity_gate;
-        let key = |server: u32| {
-            let value = config.lowest.value(|name| known.variable(name, candidates, server));
+        let mut key = |server: u32| {
+            let value = || config.lowest.value(|name| known.variable(name, candidates, server));
+            let state = *candidates.state(server);
+            let value =
+                match values.get_mut(server as usize).map(|own| &mut own[state.own as usize % 2]) {
+                    Some(Some((before, value))) if *before == state => *value,
+                    Some(last) => last.insert((state, value())).1,
+                    None => value(),
+                };
             (value, turns[server as usize])
         };
         if let Some(ranking) = ranking {

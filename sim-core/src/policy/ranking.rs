@@ -130,7 +130,7 @@ impl Ranking {
         candidates: &Candidates<'_>,
         gate: bool,
         stream: &mut Stream,
-        rank: impl Fn(u32, &ServerState) -> (f64, u64),
+        mut rank: impl FnMut(u32, &ServerState) -> (f64, u64),
     ) -> Option<ServerId> {
         let Self { watch, order } = self;
         watch.update(candidates, |server| {

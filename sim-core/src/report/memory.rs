@@ -22,6 +22,8 @@ const EVENTS_BYTES: f64 = 800.0;
 const VIEW_BYTES: f64 = 24.0;
 /// What most policies remember of a server besides.
 const POLICY_BYTES: f64 = 46.0;
+/// The values of an expression that it remembers.
+const VALUES_BYTES: f64 = 64.0;
 /// What gossip, and each way to judge a server, keeps of it besides.
 const HEALTH_BYTES: f64 = 140.0;
 /// What a load balancer knows of another one.
@@ -107,6 +109,7 @@ fn view_bytes(scenario: &Scenario) -> f64 {
         use PolicyConfig::{Random, RoundRobin, TwoChoices};
         matches!(policy.plain(), Random(_) | RoundRobin(_) | TwoChoices(_))
     };
+    let has_values = |policy: &PolicyConfig| matches!(policy.plain(), PolicyConfig::Expression(_));
     let health = &scenario.health;
     let judges = [
         scenario.gossip.is_some(),
@@ -117,6 +120,7 @@ fn view_bytes(scenario: &Scenario) -> f64 {
     let judges = judges.iter().filter(|&&used| used).count();
     VIEW_BYTES
         + if scenario.policies.iter().all(is_plain) { 0.0 } else { POLICY_BYTES }
+        + if scenario.policies.iter().any(has_values) { VALUES_BYTES } else { 0.0 }
         + judges as f64 * HEALTH_BYTES
 }
 

@@ -6,9 +6,12 @@ use sim_core::config::Accident;
 use sim_core::report::Point;
 
 use super::fleet::Fleet;
-use super::judge::{Mark, Objective, Row};
+use super::judge::{Mark, Objective, Row, failed};
 use super::search::{as_it_is, is_worse};
 use crate::output::Failure;
+
+/// No p99 makes up for so many more failed requests, as a share: it is only that of the answered ones.
+const FAILED_DECIDES: f64 = 0.1;
 
 /// An accident in both fleets: the old one first.
 pub struct Difference {
@@ -40,7 +43,10 @@ impl Difference {
     /// `Greater`: the new fleet does worse. `None`: only one of them has this accident.
     pub fn order(&self) -> Option<Ordering> {
         let [Some(old), Some(new)] = &self.points else { return None };
-        let by_figures = || is_worse(old, new).cmp(&is_worse(new, old));
+        let by_figures = || match failed(new) - failed(old) {
+            more if more.abs() > FAILED_DECIDES => more.total_cmp(&0.0),
+            _ => is_worse(old, new).cmp(&is_worse(new, old)),
+        };
         Some(self.marks[1].cmp(&self.marks[0]).then_with(by_figures))
     }
 }
