@@ -8,6 +8,7 @@
 //!    the first tenth, and higher by more than chance explains, for one of:
 //!    * the requests in service or waiting, at all servers and load balancers. Chance: 2 % of the requests that arrived
 //!      between the two tenths; nothing if `offered_load >= 1`.
+//!    * those that wait, so that many long requests in service do not hide a queue. Chance: the same 2 %, at any load.
 //!    * the longest queue of a server, so that one slow server in a large fleet is found. Chance: 6 times the square
 //!      root of the number of attempts that a server received on average.
 //!
@@ -83,6 +84,9 @@ pub struct Growth {
     tenth: u64,
     /// Requests at servers and load balancers, summed over the first tenth of the intervals, and the last.
     present: [u64; 2],
+    /// The same of those that wait.
+    #[serde(default)]
+    waiting: [u64; 2],
     /// The same of the most requests that wait at one server.
     longest: [u64; 2],
     /// Requests that arrived from the middle of the first tenth to that of the last.
@@ -108,6 +112,7 @@ impl Growth {
         Self {
             tenth: tenth as u64,
             present: ends(|bin| bin.active + bin.waiting + bin.queued),
+            waiting: ends(|bin| bin.waiting + bin.queued),
             longest: ends(|bin| bin.waiting_max),
             arrived: between.iter().map(|bin| bin.counts.arrived).sum(),
             received: received / result.servers.len().max(1) as u64,
@@ -149,9 +154,10 @@ fn has_piled_up(replications: &[&Figures], is_overfull: bool) -> bool {
         last > GROWTH_FACTOR * first && (last - first) / tenth > by_chance
     };
     let sum = |get: fn(&Growth) -> u64| growths().map(get).sum::<u64>() as f64;
-    let by_chance = if is_overfull { 0.0 } else { GROWTH_SHARE * sum(|growth| growth.arrived) };
+    let by_chance = GROWTH_SHARE * sum(|growth| growth.arrived);
     tenth > 0.0
-        && (grew(|growth| growth.present, by_chance)
+        && (grew(|growth| growth.present, if is_overfull { 0.0 } else { by_chance })
+            || grew(|growth| growth.waiting, by_chance)
             || grew(|growth| growth.longest, GROWTH_ROOTS * sum(|growth| growth.received).sqrt()))
 }
 
@@ -203,6 +209,9 @@ mod tests {
                 waits(bin, 0);
                 bin.queued = 20 * queue(i);
             }
+            assert_eq!(judge(&scenario, &[result.clone()]), expected);
+            // Far more are in service than wait.
+            result.series.iter_mut().for_each(|bin| bin.active = 100_000);
             assert_eq!(judge(&scenario, &[result]), expected);
         }
     }

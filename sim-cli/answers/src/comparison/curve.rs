@@ -23,7 +23,7 @@ impl Amount {
         let unit = KEYS.iter().find(|known| known.path == key).map_or("", |known| known.unit);
         match key.split('.').collect::<Vec<_>>()[..] {
             ["servers", _, "count" | "capacity"] => Some(Self::Servers),
-            [TRAFFIC] => Some(Self::Load),
+            [TRAFFIC] | ["requests", _, "closed_loop", "clients"] => Some(Self::Load),
             ["workload", "arrivals", .., last]
                 if last == "scale_rate" || unit == "clients" || unit.starts_with("requests/") =>
             {
@@ -38,7 +38,7 @@ impl Amount {
 pub struct Curve<'s> {
     pub amount: Amount,
     pub steps: Vec<&'s Alternative<'s>>,
-    /// So many of them keep the level of the first one.
+    /// So many of them keep the goal of the scenario; without one, the level of the first one.
     pub kept: usize,
 }
 
@@ -56,15 +56,15 @@ impl Setting<'_> {
         // Failures of servers cost requests whatever their number.
         let is_well = |step: &&Alternative<'_>| {
             let is_stable = step.point.verdict() == Some(Verdict::Stable);
-            !step.misses_goal()
-                && (is_stable || !step.point.scenario.is_calm() && step.finding() != "not_ranked")
+            let is_ranked = step.finding() != "not_ranked";
+            step.keeps_goal().unwrap_or(is_stable || !step.point.scenario.is_calm() && is_ranked)
         };
         if !is_well(&steps[0]) {
             return (!steps.iter().any(is_well)).then_some(Curve { amount, steps, kept: 0 });
         }
         let others = steps[1..]
             .iter()
-            .take_while(|step| step.keeps_level_of(steps[0]) && !step.misses_goal());
+            .take_while(|step| step.keeps_goal().unwrap_or_else(|| step.keeps_level_of(steps[0])));
         let kept = 1 + others.count();
         Some(Curve { amount, steps, kept })
     }
@@ -80,6 +80,12 @@ impl Alternative<'_> {
 
     pub fn misses_goal(&self) -> bool {
         self.point.late_share().is_some_and(|late| late >= LATE_MOST)
+    }
+
+    /// `None` without a goal. A queue that grows while nothing fails would miss it in a longer run.
+    pub fn keeps_goal(&self) -> Option<bool> {
+        let lasts = self.point.is_steady() || !self.point.scenario.is_calm();
+        self.point.late_share().map(|_| !self.misses_goal() && lasts)
     }
 
     fn keeps_level_of(&self, first: &Self) -> bool {

@@ -210,9 +210,11 @@ impl Setting<'_> {
         if let Some(Curve { steps, kept, .. }) = self.curve() {
             return steps[..kept].to_vec();
         }
-        let leads = |finding| matches!(finding, "best" | "no_difference" | "too_few");
-        let leads =
-            move |other: &&Alternative<'_>| leads(other.finding()) && other.costs.is_empty();
+        let leads = |finding| matches!(finding, "no_difference" | "too_few");
+        let leads = move |other: &&Alternative<'_>| {
+            other.rank == 0
+                || leads(other.finding()) && other.costs.is_empty() && !other.is_far_behind()
+        };
         self.ranked().into_iter().filter(leads).chain(self.answering_most()).collect()
     }
 }
@@ -242,6 +244,12 @@ impl Alternative<'_> {
         self.difference.is_some_and(|found| {
             found.interval.mean == 0.0 && found.interval.half_width == Some(0.0)
         })
+    }
+
+    /// Its mean is many times that of the best one, though the replications differ too much to be sure.
+    pub fn is_far_behind(&self) -> bool {
+        self.finding == Some(Finding::NoDifference)
+            && self.percent.is_some_and(|percent| 1.0 + percent / 100.0 > rule::FAR)
     }
 
     pub const fn finding(&self) -> &'static str {

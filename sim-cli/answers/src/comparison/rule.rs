@@ -2,7 +2,8 @@
 //!
 //! The first metric that the user names is the judge; [`METRIC`] if none is named. The best one has the best mean of the
 //! judge, among those that do not pay for it with one of the [`COSTS`]. A loss counts also where it is not significant: it
-//! is large in some runs, and only more replications tell how often.
+//! is large in some runs, and only more replications tell how often. A slight loss does not count against a time that is
+//! [`FAR`] better.
 
 use sim_core::base::latency_table::RESOLUTION;
 use sim_core::base::statistics::ranking::{Candidate, Direction, Finding, Ranking, Rival, ranking};
@@ -23,6 +24,12 @@ const CHANCE: f64 = 0.05;
 
 /// Without a steady state, what is lost depends on the duration of the run: smaller differences say nothing.
 const UNSTEADY_LEAST: f64 = 0.01;
+
+/// One mean is far from another if it is so many times as large.
+pub const FAR: f64 = 5.0;
+
+/// Losses below these are slight: one that is significant, and one that is not.
+const SLIGHT: [f64; 2] = [0.01, 0.05];
 
 /// Stands after a loss that is not significant.
 pub const UNCERTAIN: &str = " (uncertain)";
@@ -67,15 +74,15 @@ const COSTS: [Cost; 2] = [
 ];
 
 impl Cost {
-    /// What a rival pays, in words, if that is more than `least`. `own` and `best` are the means.
-    fn paid(&self, rival: &Rival, least: f64, [own, best]: [f64; 2]) -> Option<String> {
+    /// What a rival pays, in words, if that is more than `least`; and whether it is slight. `own` and `best` are the means.
+    fn paid(&self, rival: &Rival, least: f64, [own, best]: [f64; 2]) -> Option<(String, bool)> {
         let loss = rival.difference?.interval.mean * self.better.sign();
         let lost_by_best = if self.better == Direction::More { 1.0 - best } else { best };
-        let (least, remark) = match rival.finding {
-            Finding::Worse => (least, ""),
-            _ => (least.max(CHANCE * lost_by_best), UNCERTAIN),
+        let (least, slight, remark) = match rival.finding {
+            Finding::Worse => (least, SLIGHT[0], ""),
+            _ => (least.max(CHANCE * lost_by_best), SLIGHT[1], UNCERTAIN),
         };
-        (loss > least).then(|| (self.text)(own, best) + remark)
+        (loss > least).then(|| ((self.text)(own, best) + remark, loss < slight))
     }
 }
 
@@ -143,9 +150,20 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
             paid[i].extend(text);
         }
     }
+    if judge.unit == "ms" {
+        let time = |i: usize| points[i].mean(judge.name).filter(|_| is_steady[i]);
+        let free = (0..points.len()).filter(|i| may_lead[*i]).filter_map(time).reduce(f64::min);
+        for (i, costs) in paid.iter().enumerate() {
+            let is_far_better = time(i).zip(free).is_some_and(|(own, free)| FAR * own < free);
+            may_lead[i] |= is_far_better && costs.iter().all(|(_, is_slight)| *is_slight);
+        }
+    }
     let resolution = if judge.name.contains("latency_ms_p") { PERCENTILE_STEP } else { 0.0 };
     let ranking = ranking(better, resolution, &candidates(judge.name, &is_steady, &may_lead));
-    (ranking, paid.iter().map(|costs| costs.join(" and ")).collect())
+    let words = |costs: Vec<(String, bool)>| {
+        costs.into_iter().map(|(text, _)| text).collect::<Vec<_>>().join(" and ")
+    };
+    (ranking, paid.into_iter().map(words).collect())
 }
 
 #[cfg(test)]

@@ -126,3 +126,72 @@ fn an_overload_has_an_answer() {
                     latency_ms_p99 cannot be compared: ";
     assert!(text.starts_with(headline), "{text}");
 }
+
+/// Goal: a slight loss does not outrank a far better time, a large one does; and what differs much is not "as fast".
+/// Method: `a` answers 99.7 %; its three runs differ so much that no difference from it is significant.
+#[test]
+fn a_far_better_time_outranks_a_slight_loss() {
+    const SLOW: [u32; 3] = [1_000, 9_000, 50_000];
+    for (a, b, answered, expected) in [
+        (
+            SLOW,
+            [900; 3],
+            [0.997, 0.997, 0.991],
+            "b is best, though b answers 99.50 % instead of 99.70 % (uncertain); a is probably slower (+",
+        ),
+        (
+            SLOW,
+            [900; 3],
+            [0.997, 0.997, 0.1],
+            "a is best; b is probably faster (-95.5 %), but answers",
+        ),
+        (SLOW, [900; 3], [0.97; 3], "a is best; b is probably faster (-95.5 %), but answers"),
+        (SLOW, [9_000; 3], [0.995; 3], "a is best; b is probably faster (-55.0 %), but answers"),
+        ([900; 3], SLOW, [0.995; 3], "a is best; b is probably slower (+2122.2 %), and answers"),
+        (SLOW, [19_000; 3], [0.995; 3], "a is best; b is as fast, but answers"),
+    ] {
+        let a = a.map(|ms| format!("a,0.997,{ms}\n")).concat();
+        let b = [0, 1, 2].map(|run| format!("b,{},{}\n", answered[run], b[run])).concat();
+        let results = results(&format!("policy,success_rate,latency_ms_p99\n{a}{b}"));
+        let comparison = &compared(&results, None, &[judge(&[])])[0];
+        let text = comparison.text(0, false);
+        assert!(text.starts_with(&format!("latency_ms_p99: {expected}")), "{text}");
+        let leaders = comparison.settings[0].leaders();
+        assert!(leaders.len() == 1 && expected.starts_with(&leaders[0].name), "{text}");
+    }
+}
+
+/// Goal: where there is a goal, it answers "how many", whatever the metric. Method: a run of 1 s with 100 requests.
+#[test]
+fn a_goal_says_how_many() {
+    for (key, values, expected) in [
+        (
+            "servers.0.count",
+            [12, 8, 6, 4],
+            "servers.0.count = 8 is enough while nothing fails: 163; 6, 4 miss the goal of 500 ms: with 6 it",
+        ),
+        (
+            "requests.0.closed_loop.clients",
+            [20, 50, 100, 200],
+            "keeps the goal up to requests.0.closed_loop.clients = 50: 163; 100, 200 miss the goal of 500 ms",
+        ),
+        ("nodes.count", [1, 2, 3, 4], "; 3, 4 miss the goal of 500 ms"),
+    ] {
+        let rows = values.iter().zip(["100,36", "100,163", "90,1259", "50,3589"]);
+        let rows = rows.map(|(value, figures)| format!("{value},a,100,100,{figures}\n"));
+        let rows = rows.collect::<Vec<_>>().concat();
+        let mut results =
+            results(&format!("{key},policy,arrived,ok,goodput_per_s,latency_ms_p99\n{rows}"));
+        for point in &mut results.points {
+            let scenario = Arc::make_mut(&mut point.scenario);
+            scenario.warmup_ns = 0;
+            scenario.workload.goals.get_or_insert_default().first_token_ns = Some(500_000_000);
+        }
+        let text = compared(&results, Some(key), &[judge(&[])])[0].text(0, false);
+        assert!(text.contains(expected), "{text}");
+        // The only one that keeps it is enough too.
+        results.points.remove(0);
+        let text = compared(&results, Some(key), &[judge(&[])])[0].text(0, false);
+        assert!(text.contains(expected), "{text}");
+    }
+}

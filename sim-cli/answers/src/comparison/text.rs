@@ -4,7 +4,6 @@ use std::cmp::{Ordering, Reverse};
 use std::fmt::Write;
 
 use sim_core::base::statistics::Interval;
-use sim_core::base::statistics::ranking::Direction;
 use sim_core::base::text::{LISTED_MOST, unique};
 use sim_core::report::stability::Verdict;
 
@@ -16,6 +15,9 @@ use crate::output::{self, listed, number};
 
 /// The longest bar of a curve [characters].
 const BAR: f64 = 30.0;
+
+/// Means that differ by more are not called alike, even if the difference may be chance [%].
+const ALIKE_PERCENT: f64 = 20.0;
 
 /// Explains the tables.
 pub const LEGEND: &str = "± is the half-width of the 95 % confidence interval. Differences are between replications with the\n\
@@ -85,14 +87,18 @@ impl Comparison<'_> {
             listed(&texts)
         };
         let name = |other: &Alternative<'_>| other.name.clone();
+        let near = |other: &Alternative<'_>| {
+            if other.is_far_behind() { String::new() } else { name(other) }
+        };
         let best = those("best", &|other| self.axis() + &other.name);
-        let equal = those("no_difference", &name);
+        let equal = those("no_difference", &near);
         let not_ranked = |other: &Alternative<'_>| match other.estimate {
             Some(_) => format!("{} ({})", other.name, other.point.verdict_word()),
             None => format!("{} (unknown)", other.name),
         };
         let not_ranked = those("not_ranked", &not_ranked);
-        let is_uncertain = ranked.iter().any(|other| other.costs.contains(UNCERTAIN));
+        let is_uncertain =
+            ranked.iter().any(|other| other.costs.contains(UNCERTAIN) || other.is_far_behind());
         let undecided =
             if is_uncertain { "; more replications decide what is uncertain" } else { "" };
         if best.is_empty() {
@@ -111,9 +117,22 @@ impl Comparison<'_> {
         } else {
             format!("no significant difference between {best}, {equal}")
         };
+        if !ranked[0].costs.is_empty() {
+            let _ = write!(text, ", though {} {}", ranked[0].name, ranked[0].costs);
+        }
+        let far = |other: &Alternative<'_>| {
+            let is_far = other.is_far_behind();
+            if is_far {
+                format!("{} is {}", other.name, self.better_by(other))
+            } else {
+                String::new()
+            }
+        };
         let costly = |other: &Alternative<'_>| {
             let (name, better, costs) = (&other.name, self.better_by(other), &other.costs);
-            format!("{name} is {better}, but {costs}")
+            let is_behind =
+                other.percent.is_some_and(|own| own * self.better.sign() > ALIKE_PERCENT);
+            format!("{name} is {better}, {} {costs}", if is_behind { "and" } else { "but" })
         };
         let worse = |other: &Alternative<'_>| match (percent(other.percent), &other.costs[..]) {
             (percent, "") => other.name.clone() + &percent,
@@ -123,10 +142,13 @@ impl Comparison<'_> {
             if other.costs.is_empty() { String::new() } else { worse(other) }
         };
         for (title, others) in [
+            ("", those("no_difference", &far)),
             ("", those("costly", &costly)),
             ("", those("too_few", &pays)),
             ("worse: ", those("worse", &worse)),
             ("not ranked: ", not_ranked),
+            // Of policies a run says it first.
+            ("", missing(&ranked).filter(|_| self.by != POLICY).unwrap_or_default()),
         ] {
             if !others.is_empty() {
                 let _ = write!(text, "; {title}{others}");
@@ -144,7 +166,9 @@ impl Comparison<'_> {
             Some(format!("{} ({})", last.unwrap_or("none"), setting.place().trim_end_matches(": ")))
         });
         let limits: Vec<String> = limits.collect::<Option<_>>()?;
-        let what = if is_load {
+        let what = if is_load && settings[0].alternatives[0].keeps_goal().is_some() {
+            "keeps the goal up to"
+        } else if is_load {
             "keeps its level up to"
         } else {
             &format!("enough {}:", holds(&settings[0].alternatives[0]))
@@ -166,10 +190,14 @@ impl Comparison<'_> {
             number::if_known(step.estimate, unit) + &remarks
         };
         let (first, last) = (steps[0], steps[kept.saturating_sub(1)]);
+        let has_goal = first.keeps_goal().is_some();
         let level = match *kept {
             0 if is_load => format!("even {axis}{} is too much", first.name),
             0 => format!("even {axis}{} is not enough", first.name),
-            1 => format!("{axis}{} is the only one with {}", first.name, value(first)),
+            1 if !has_goal => format!("{axis}{} is the only one with {}", first.name, value(first)),
+            _ if is_load && has_goal => {
+                format!("keeps the goal up to {axis}{}: {}", last.name, value(last))
+            }
             _ if is_load => {
                 let busy = busy(last).map_or_else(String::new, |busy| format!(" ({busy})"));
                 format!("stays at {} up to {axis}{}{busy}", value(first), last.name)
@@ -178,8 +206,12 @@ impl Comparison<'_> {
         };
         let other = "; another policy may keep the goal: `lbsim run` compares them";
         let other = if first.misses_goal() && first.point.is_steady() { other } else { "" };
+        let missing = missing(&steps[*kept..]).filter(|_| *kept > 0);
+        let missing = missing.map_or_else(String::new, |missing| missing + ": ");
         match steps.get(*kept) {
-            Some(next) => format!("{level}; with {} it is {}{other}", next.name, value(next)),
+            Some(next) => {
+                format!("{level}; {missing}with {} it is {}{other}", next.name, value(next))
+            }
             None if is_load => level + ", the most that was tried",
             None => level + ", and fewer were not tried",
         }
@@ -205,20 +237,26 @@ impl Comparison<'_> {
         }
     }
 
-    /// `faster (-3.2 %)`, of an alternative that is no worse than the best one.
+    /// `faster (-3.2 %)`, of an alternative that is not significantly worse than the best one.
     fn better_by(&self, other: &Alternative<'_>) -> String {
         let is_time = self.metric.unit == "ms";
         let interval = other.difference.map(|difference| difference.interval);
         let is_better =
             |found: Interval| -found.mean * self.better.sign() > found.half_width.unwrap_or(0.0);
+        let word = |found: Interval| match (is_time, found.mean < 0.0) {
+            (true, true) => "faster",
+            (true, false) => "slower",
+            (false, true) => "lower",
+            (false, false) => "higher",
+        };
+        // Beside a mean of 0 there is no percentage.
+        let is_alike = |found: Interval| {
+            other.percent.map_or(found.mean == 0.0, |percent| percent.abs() <= ALIKE_PERCENT)
+        };
         match interval {
-            Some(found) if is_better(found) => {
-                let word = match self.metric.better {
-                    _ if is_time => "faster",
-                    Some(Direction::Less) => "lower",
-                    _ => "higher",
-                };
-                word.to_owned() + &percent(other.percent)
+            Some(found) if is_better(found) => word(found).to_owned() + &percent(other.percent),
+            Some(found) if !is_alike(found) => {
+                format!("probably {}{}", word(found), percent(other.percent))
             }
             _ => (if is_time { "as fast" } else { "as good" }).to_owned(),
         }
@@ -273,6 +311,26 @@ fn table(unit: &str, setting: &Setting<'_>) -> String {
     output::table(rows, 1..2).trim_fmt()
 }
 
+/// `100, 200 miss the goal of 500 ms`, if any of these do.
+fn missing(alternatives: &[&Alternative<'_>]) -> Option<String> {
+    let missing = alternatives.iter().filter(|other| other.misses_goal());
+    let names: Vec<String> = missing.clone().map(|other| other.name.clone()).collect();
+    let goals = unique(missing.map(|other| {
+        let goals = other.point.scenario.workload.goals?;
+        goals.first_token_ns.filter(|_| goals.token_gap_ns.is_none())
+    }));
+    let goal = match goals[..] {
+        [] => return None,
+        [Some(goal_ns)] => format!(" of {}", number::rounded(goal_ns as f64)),
+        _ => String::new(),
+    };
+    Some(format!(
+        "{} miss{} the goal{goal}",
+        listed(&names),
+        if names.len() == 1 { "es" } else { "" }
+    ))
+}
+
 /// Under which condition a number is enough.
 fn holds(alternative: &Alternative<'_>) -> &'static str {
     let is_calm = alternative.point.scenario.is_calm();
@@ -296,7 +354,7 @@ fn remarks(alternative: &Alternative<'_>) -> Vec<String> {
     let failed = Some(point.failed() as u64).filter(|failed| *failed > 0);
     let costs = Some(costs.clone()).filter(|costs| !costs.is_empty());
     let failed = failed.map(|failed| format!("{} failed", number::counted(failed, "run")));
-    let late = point.late_share().filter(|_| alternative.misses_goal() && unsteady.is_none());
+    let late = point.late_share().filter(|_| alternative.misses_goal() && point.is_steady());
     let late = late.map(|late| format!("{:.0} % miss the goal", 100.0 * late));
     let unsteady = unsteady.map(|verdict| verdict.to_string());
     [costs, unsteady, late, failed].into_iter().flatten().collect()

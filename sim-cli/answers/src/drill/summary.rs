@@ -8,8 +8,8 @@ use super::fewest::{Fewest, Found, Unknown};
 use super::fleet::Fleet;
 use super::judge::{MEAN, Row, failed, figures, ms, p99, share};
 use super::reserve::Reserve;
-use super::search::{Drill, is_slower};
-use super::text::{refuted, verdict};
+use super::search::{Drill, Help, is_slower};
+use super::text::{letter, refuted, verdict};
 use crate::comparison::{FIRST_TOKEN, usual};
 use crate::output::number::count;
 
@@ -85,7 +85,10 @@ pub fn accident(drill: &Drill) -> String {
     let steps = drill.help.first().map(|best| steps(drill.file.as_ref(), &best.change));
     let steps: String = steps.into_iter().flatten().map(|step| step.text("")).collect();
     let others = [outcome(drill), reload(drill)].into_iter().flatten();
-    others.fold(wrapped(&worst(drill)) + &steps, |text, other| text + &wrapped(&other))
+    let unhelped = unhelped(drill).map(|text| wrapped(&(text + " For other accidents:")));
+    others.fold(wrapped(&worst(drill)) + &unhelped.unwrap_or_default() + &steps, |text, other| {
+        text + &wrapped(&other)
+    })
 }
 
 /// Lines end between words, but not between backticks or before a unit.
@@ -129,16 +132,25 @@ pub fn worst(drill: &Drill) -> String {
 /// What the best line does in the worst accident, and in all.
 pub fn outcome(drill: &Drill) -> Option<String> {
     let worst = drill.hurting().next()?;
-    let Some(best) = drill.help.first() else { return Some(verdict(drill)) };
-    let mut helped = best.cured.iter().chain(&best.eased);
-    let then = if drill.is_sick() {
-        String::new()
-    } else if helped.any(|row| drill.rows[*row].accident == worst.accident) {
-        format!("Then {}. ", felt(drill, &worst.points[1]))
-    } else {
-        "That is for other accidents, and does little there. ".to_owned()
+    if drill.help.is_empty() || drill.is_sick() || unhelped(drill).is_some() {
+        return Some(verdict(drill));
+    }
+    Some(format!("Then {}. {}", felt(drill, &worst.points[1]), verdict(drill)))
+}
+
+/// What is to be said before the best line, if that does not help in the worst accident.
+pub fn unhelped(drill: &Drill) -> Option<String> {
+    let worst = drill.hurting().next().filter(|_| !drill.is_sick() && !drill.help.is_empty())?;
+    let helps = |help: &Help| {
+        help.cured.iter().chain(&help.eased).any(|row| drill.rows[*row].accident == worst.accident)
     };
-    Some(then + &verdict(drill))
+    match drill.help.iter().position(helps) {
+        Some(0) => None,
+        Some(other) => {
+            Some(format!("Change {} helps there, the best line does not.", letter(other + 1)))
+        }
+        None => Some("No line was found that helps there.".to_owned()),
+    }
 }
 
 pub fn capital(text: &str) -> String {

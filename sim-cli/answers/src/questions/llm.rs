@@ -7,12 +7,15 @@ use sim_core::document::units::parse_duration;
 use super::behind::NOTHING;
 use super::{Form, fill, value};
 
-/// Servers that were measured: what people call them, prompt tokens read a second, step, context and tokens in memory.
+/// Servers that were measured: what people call them, prompt tokens read a second, step, context, tokens in memory, and most
+/// tokens of a request, which depends on how they are started.
 /// Qwen: llm-d guides/recipes/router/calibration; Llama: llm-d-benchmark, ladders of 2025.
-const MEASURED: [(&str, [&str; 4]); 2] = [
-    ("qwen3-32b on 2 h100", ["15928/s", "15.5ms", "40us", "320000"]),
-    ("llama-70b on 4 h100", ["11500/s", "21ms", "25us", "461376"]),
+const MEASURED: [(&str, [&str; 5]); 2] = [
+    ("qwen3-32b on 2 h100", ["15928/s", "15.5ms", "40us", "320000", ANY]),
+    ("llama-70b on 4 h100", ["11500/s", "21ms", "25us", "461376", ANY]),
 ];
+
+const ANY: &str = "inf";
 
 /// What today's router is compared with: each product as it is shipped, and its other ways.
 const OTHERS: [&str; 8] = [
@@ -34,16 +37,19 @@ pub const FORM: Form<10> = Form { name: "llm", may_miss: &["policy", "nodes.coun
 pub fn load(scenario: &Scenario) -> String {
     let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
     format!(
-        "if any server gets any prompt, they can do about {capacity:.1} requests/s, and get {:.0} % of that",
+        "if any server gets any prompt, they can do up to {capacity:.1} requests/s, and get {:.0} % of that; fewer if chats and answers push shared prompts out of memory",
         100.0 * rate / capacity
     )
 }
 
 /// The two parts of `150 x 6000`; `None`: nothing.
 fn product<'a>(answer: &'a str, example: &str) -> Result<Option<(&'a str, &'a str)>, String> {
+    let is_zero = |part: &str| part.trim_end_matches(char::is_alphabetic).parse() == Ok(0.0);
     match answer.split_once(['x', '×']).map(|(count, each)| (count.trim(), each.trim())) {
         _ if [NOTHING, "0"].contains(&answer) => Ok(None),
-        Some(("0", _) | (_, "0")) => Ok(None),
+        Some(parts) if <[_; 2]>::from(parts).into_iter().any(is_zero) => {
+            Err(format!("needs two parts above 0, such as {example}; or write {NOTHING}"))
+        }
         None => Err(format!("needs two parts, such as {example}; or write {NOTHING}")),
         parts => Ok(parts),
     }
@@ -64,14 +70,16 @@ fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String,
     }
     let others = OTHERS.into_iter().filter(|other| *other != today);
     let policies: Vec<&str> = std::iter::once(&*today).chain(others).collect();
-    let (model, [prefill, step, context, memory]) = numbers(model)?;
+    let (model, [prefill, step, context, memory, longest]) = numbers(model)?;
     let (shared, rate) = (product(shared, "150 x 6000")?, rate.unwrap_or(10.0));
     // Without any, each prompt begins in its own way.
     let (documents, size) = shared.unwrap_or(("1000000000", "1"));
     // Each document is read several times, and each chat goes on.
     let mut again_s = shared.and_then(|_| documents.parse::<f64>().ok()).unwrap_or(0.0) / rate;
-    let mut chats = String::new();
-    if let Some((questions, apart)) = product(chat, "8 x 30s")? {
+    let (chat, mut chats) = (product(chat, "8 x 30s")?, String::new());
+    let shared_size = shared.map_or("0", |(_, size)| size);
+    check_length(longest, [shared_size, prompt, output, chat.map_or("1", |(count, _)| count)])?;
+    if let Some((questions, apart)) = chat {
         let problem = |_| format!("{apart} is no time from one question to the next, such as 30s");
         let apart_s = seconds(parse_duration(apart).map_err(problem)?);
         let (count, questions) = ((rate * apart_s).ceil(), value(questions));
@@ -106,8 +114,29 @@ fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String,
     Ok(fill(include_str!("llm.toml"), &written))
 }
 
+/// Servers refuse a request that is longer than the context of the model. Of a chat, the last one is the longest.
+fn check_length(longest: &str, parts: [&str; 4]) -> Result<(), String> {
+    let most: f64 =
+        longest.parse().map_err(|_| format!("max_model_len={longest} is no number of tokens"))?;
+    // What is no number is for the reader of scenarios to refuse.
+    let [shared, prompt, output, questions] = parts.map(|part| part.parse().unwrap_or(0.0_f64));
+    let needed = shared + questions * (prompt + output);
+    if needed <= most {
+        return Ok(());
+    }
+    let chat = if questions > 1.0 {
+        format!(", both {questions} times in a --chat")
+    } else {
+        String::new()
+    };
+    Err(format!(
+        "the model takes at most {most} tokens, but a request has {needed}: --shared {shared}, --prompt {prompt} and \
+         --output {output}{chat}; write fewer tokens, or name a model with a longer context"
+    ))
+}
+
 /// The name and the numbers of a known server; or where they come from, and as they are written.
-pub(super) fn numbers(model: &str) -> Result<(&str, [&str; 4]), String> {
+pub(super) fn numbers(model: &str) -> Result<(&str, [&str; 5]), String> {
     let plain = |text: &str| text.to_lowercase().replace([' ', '-', '_', 'x'], "");
     let mut meant = MEASURED.iter().filter(|(name, _)| plain(name).starts_with(&plain(model)));
     if let (Some(known), None) = (meant.next(), meant.next()) {
@@ -121,7 +150,8 @@ pub(super) fn numbers(model: &str) -> Result<(&str, [&str; 4]), String> {
         ));
     }
     let (origin, pairs) = model.rsplit_once(": ").unwrap_or(("as measured", model));
-    let (keys, mut given) = (["prefill", "step", "context", "memory"], ["", "", "40us", ""]);
+    let (keys, mut given) =
+        (["prefill", "step", "context", "memory", "max_model_len"], ["", "", "40us", "", ANY]);
     for pair in pairs.split(',') {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         let place = keys.iter().position(|known| *known == key.trim());
@@ -144,7 +174,7 @@ mod tests {
         assert_eq!(numbers("Qwen3-32B on 2 x H100"), Ok(MEASURED[0]));
         assert_eq!(numbers("qwen3-32b"), Ok(MEASURED[0]));
         let (_, own) = numbers("prefill=9000/s, step=20ms, memory=100000").expect("all three");
-        assert_eq!(own, ["9000/s", "20ms", "40us", "100000"]);
+        assert_eq!(own, ["9000/s", "20ms", "40us", "100000", ANY]);
         for (model, problem) in [
             ("", "is not known"),
             ("gpt-oss", "qwen3-32b on 2 h100"),

@@ -26,12 +26,13 @@ const OF_OPERATIONS: f64 = 0.47;
 /// GPUs in one machine: between machines a step waits for the network.
 const GPUS_MAX: f64 = 8.0;
 
-/// `gpus`: such as `2 h100`. Returns how far to trust it, and `: prefill=...,step=...,context=...,memory=...`.
+/// `gpus`: such as `2 h100`. Returns how far to trust it, and `: prefill=...,step=...,context=...,memory=...,max_model_len=...`.
 pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
     let (count, [gib, tb_per_s, tflop_per_s]) = gpus_of(gpus)?;
     let root: Value =
         serde_json::from_str(config).map_err(|error| format!("is no JSON: {error}"))?;
-    let Model { parameters, weight_bytes, token_bytes, heads, kv_heads } = Model::read(&root)?;
+    let Model { parameters, weight_bytes, token_bytes, heads, kv_heads, longest } =
+        Model::read(&root)?;
     if !(1.0..=GPUS_MAX).contains(&count) {
         return Err("write the GPUs of one server, 1 to 8 (vLLM: --tensor-parallel-size); --servers says how many of these there are".into());
     }
@@ -49,9 +50,10 @@ pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
             "has {needed:.0} GB of weights, and these GPUs have room for {room:.0}"
         ));
     }
+    let longest = longest.map_or_else(String::new, |most| format!(",max_model_len={most:.0}"));
     let bytes_per_s = count * tb_per_s * 1e12;
     Ok(format!(
-        "estimated for {gpus}; on 2 and 4 H100 that is within 15 %, elsewhere measure it: prefill={:.0}/s,step={:.1}ms,context={:.0}us,memory={:.0}",
+        "estimated for {gpus}; on 2 and 4 H100 that is within 15 %, elsewhere measure it: prefill={:.0}/s,step={:.1}ms,context={:.0}us,memory={:.0}{longest}",
         OF_OPERATIONS * count * tflop_per_s * 1e12 / (2.0 * parameters),
         1e3 * weight_bytes / (OF_BANDWIDTH * bytes_per_s),
         1e6 * 1000.0 * token_bytes / bytes_per_s,
@@ -77,6 +79,8 @@ struct Model {
     token_bytes: f64,
     heads: f64,
     kv_heads: f64,
+    /// Most tokens of a prompt and its answer.
+    longest: Option<f64>,
 }
 
 impl Model {
@@ -115,7 +119,19 @@ impl Model {
         let usual = if quantised["load_in_4bit"] == true { 4.0 } else { 8.0 };
         let bits = quantised["bits"].as_f64().or(of_group.as_f64());
         let bits = bits.unwrap_or(if quantised.is_null() { 16.0 } else { usual });
+        // As vLLM derives --max-model-len: some kinds of scaling are in the number already.
+        let (rope, positions) = (&text["rope_scaling"], number("max_position_embeddings"));
+        let factor = rope["factor"].as_f64().unwrap_or(1.0);
+        let longest = match rope["rope_type"].as_str().or(rope["type"].as_str()) {
+            Some("llama3" | "longrope" | "su") => positions,
+            Some("yarn") => rope["original_max_position_embeddings"]
+                .as_f64()
+                .or(positions)
+                .map(|own| own * factor),
+            _ => positions.map(|own| own * factor),
+        };
         Ok(Self {
+            longest,
             parameters: layers * layer + words,
             weight_bytes: layers * layer * bits / 8.0 + 2.0 * words,
             token_bytes: 4.0 * layers * kv_heads * head,
@@ -137,7 +153,8 @@ mod tests {
 
     fn figures(model: &str) -> [f64; 4] {
         let figure = |text: &str| text.trim_end_matches(['/', 's', 'm', 'u']).parse();
-        numbers(model).expect(model).1.map(|text| figure(text).expect("a number"))
+        let [speeds @ .., _] = numbers(model).expect(model).1;
+        speeds.map(|text| figure(text).expect("a number"))
     }
 
     #[test]
@@ -147,6 +164,24 @@ mod tests {
             for (number, slack) in [0.15, 0.15, 0.05, 0.03].into_iter().enumerate() {
                 assert!((found[number] / real[number] - 1.0).abs() < slack, "{found:?} {real:?}");
             }
+        }
+    }
+
+    #[test]
+    fn the_longest_request_follows_the_scaling_of_positions() {
+        for (scaling, longest) in [
+            ("null", "=40960"),
+            (r#"{ "rope_type": "llama3", "factor": 8 }"#, "=40960"),
+            (r#"{ "type": "linear", "factor": 2 }"#, "=81920"),
+            (
+                r#"{ "rope_type": "yarn", "factor": 4, "original_max_position_embeddings": 32768 }"#,
+                "=131072",
+            ),
+        ] {
+            let keys =
+                format!(r#"{{ "max_position_embeddings": 40960, "rope_scaling": {scaling},"#);
+            let found = estimate(&QWEN.replacen('{', &keys, 1), "2 h100").expect(scaling);
+            assert!(found.ends_with(longest), "{found}");
         }
     }
 

@@ -68,7 +68,11 @@ fn lead(drill: &Drill) -> String {
         )
     });
     let mends = mends.or_else(|| summary::outcome(drill));
-    let first = [orders, mends].into_iter().flatten().collect::<Vec<_>>().join(" ");
+    let first = [orders, summary::unhelped(drill), mends]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(" ");
     let guessed = text::careful(drill.guesses.iter().map(|(guess, _)| guess));
     let all = [Some(first), summary::traffic(drill), summary::servers(drill), Some(guessed)];
     let all = all.into_iter().flatten().filter(|text| !text.is_empty());
