@@ -8,7 +8,7 @@ use std::{fs, io};
 
 /// Files and folders of `data/` that are in the program, and the endings of the files in them that are not.
 const FILES: [&str; 2] = ["samples.toml", "tour.toml"];
-/// The web site needs the first two: every byte of its program is loaded.
+/// The web site needs the first one, and the traces that it names: every byte of its program is loaded.
 const FOLDERS: [&str; 4] = ["scenarios", "traces", "oracles", "sweeps"];
 const LEFT_OUT: [&str; 2] = ["md", "py"];
 
@@ -29,13 +29,20 @@ fn main() -> io::Result<()> {
     println!("cargo::rustc-env=LBSIM_ENGINE={:016x}", digest(&engine)?);
     let mut names = FILES.map(str::to_owned).to_vec();
     let is_for_web = folder("CARGO_CFG_TARGET_FAMILY") == "wasm";
-    for folder in &FOLDERS[..if is_for_web { 2 } else { 4 }] {
+    let mut scenarios = String::new();
+    for folder in FOLDERS {
         println!("cargo::rerun-if-changed={}", data.join(folder).display());
         for entry in fs::read_dir(data.join(folder))? {
             let path = entry?.path();
             if LEFT_OUT.iter().all(|ending| path.extension() != Some(ending.as_ref())) {
                 let file = path.file_name().expect("a file").to_string_lossy();
-                names.push(format!("{folder}/{file}"));
+                let name = format!("{folder}/{file}");
+                if folder == FOLDERS[0] {
+                    scenarios += &fs::read_to_string(&path)?;
+                } else if is_for_web && !scenarios.contains(&format!("\"../{name}\"")) {
+                    continue;
+                }
+                names.push(name);
             }
         }
     }

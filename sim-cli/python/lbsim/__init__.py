@@ -7,7 +7,8 @@
 
     fleet = lbsim.fleet("haproxy.cfg", rate=1200, busy=0.45)
     fleet["servers"][0]["count"] = 30
-    lbsim.run(fleet, policy={"haproxy_leastconn": {}, "mine": {"lowest": "(active + 1) * latency_ms"}})
+    fleet["policy"]["mine"] = {"lowest": "(active + 1) * latency_ms"}
+    lbsim.run(fleet)
 
 A scenario is a file, one of `lbsim list samples`, or a dictionary with the keys of such a file (`lbsim list keys`).
 Tables are those of polars, or else of pandas. They have seven columns, unless `columns` is "all" or a list of names.
@@ -70,6 +71,7 @@ def drill(*files, settings={}, policy=None, against=None, columns=None, **known)
         report = against is None and page.read_text(encoding="utf-8")
     print(found["text"].replace(str(old), "the old scenario").replace("standard input", "the scenario").rstrip())
     guesses = [f"{guess['text']} is a guess: {guess['ask']}\n" for guess in found.get("assumed", []) if guess["ask"]]
+    guesses += [f"{guess['text']}: only that is drilled\n" for guess in found.get("assumed", []) if guess["key"] == "policy"]
     print(*guesses, found.get("notes", "").lstrip(), sep="", end="", file=sys.stderr)
     if report:
         sides = lambda row: zip(["", "_a", "_b", "_c"], [row["today"], *row["with"]])
@@ -110,7 +112,8 @@ def run(scenario="quickstart", settings={}, out=None, *, policy=None, columns=No
     settings    values that replace those of the scenario, by their dotted keys: `{"duration": "30s", "servers.0.count": 20}`
     out         a folder that keeps all tables as CSV files, also what happened when (`timeseries.csv`) and at which server
                 (`servers.csv`). The same call goes on where it was stopped, and simulates nothing twice
-    policy      a name, a list of names, or a dictionary of names and their keys
+    policy      a name, a list of names, or a dictionary of names and their keys. What the scenario or a configuration says of a
+                policy, such as its timeouts, is for that one alone: a name keeps it, a dictionary replaces it
     columns     "all", or a list of names: `lbsim list metrics` explains them
 
     Figures are means over replications; `latency_ms_p99_ci_low` and `latency_ms_p99_ci_high` are the ends of the 95 % confidence
@@ -218,7 +221,9 @@ def _options(known):
     known = {name: _plain(value) for name, value in known.items() if value is not None}
     if "busy" in known:
         busy = known.pop("busy")
-        if "slots" in known or isinstance(busy, str) or not 0 < busy <= 1:
+        if "slots" in known:
+            raise ValueError("give busy or slots, not both")
+        if isinstance(busy, str) or not 0 < busy <= 1:
             raise ValueError(f"busy={busy!r}: write a share such as 0.45, or else slots")
         known["slots"] = f"{100 * busy:g}%"
     if isinstance(known.get("rate"), (int, float)):

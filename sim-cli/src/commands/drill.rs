@@ -42,6 +42,8 @@ const SCENARIO_MAX: u64 = 1 << 20;
 /// What an imported scenario and its requests are called.
 const IMPORTED: &str = "what was imported";
 const REQUESTS: &str = "requests.csv";
+/// Most changed lines that are named.
+const UNREAD_MAX: usize = 10;
 /// Heading of options.
 const CLUSTER: &str = "On Kubernetes";
 
@@ -132,8 +134,9 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
             (all(args, &Cluster::new(args.namespace.as_deref(), prometheus)?, &drilled)?, false)
         }
         None if let Some(old) = args.against.as_deref().filter(|old| !is_scenario(old)) => {
-            let [(old, before, _kept), (new, after, source)] = changed(args, old)?;
-            let (text, fails) = drilled(after).against(&drilled(before), [old, new])?;
+            let [(old, before, kept), (new, after, source)] = changed(args, old)?;
+            let unread = unread([&kept, &source]);
+            let (text, fails) = drilled(after).against(&drilled(before), [old, new], &unread)?;
             (source.noted(text, args.json), fails)
         }
         named => {
@@ -150,7 +153,7 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
                 None => new.with_fleet(|fleet| new.drill(fleet, args.html.as_deref(), &source))?,
                 Some(old) => {
                     let old = drilled(Given::find(old, &[SCENARIOS])?);
-                    new.against(&old, [old.name(), new.name()])?
+                    new.against(&old, [old.name(), new.name()], "")?
                 }
             };
             (source.noted(text, args.json), fails)
@@ -240,8 +243,11 @@ fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2],
     let is_imported = !args.files.iter().any(|file| is_scenario(file) && file.is_file());
     let files = if is_imported { import::opened(&args.files)? } else { Files::default() };
     let Some((new, _)) = files.texts.last().cloned() else {
-        let help = "compare two configurations or two scenarios";
-        return Err(format!("--against {} is no scenario: {help}", old.display()));
+        let help = "compare two whole configurations or two scenarios";
+        let old = old.display();
+        return Err(format!(
+            "--against {old} is no scenario, and the other files have no configuration: {help}"
+        ));
     };
     let others = args.files.iter().filter(|file| name(file) != new).cloned();
     let before = import::opened(&others.chain([old.to_owned()]).collect::<Vec<_>>())?;
@@ -251,6 +257,26 @@ fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2],
     let (before, kept) = imported(before, &args.reading.known())?;
     let (after, source) = imported(files, &args.reading.known().after(&kept.imported))?;
     Ok([(name(old), before, kept), (new, after, source)])
+}
+
+/// The changed lines of two configurations that the simulation does not see; the old one first.
+fn unread([old, new]: [&Source; 2]) -> String {
+    let (Some(before), Some(after)) = (&old.file, &new.file) else { return String::new() };
+    let is_same = old.imported.settings == new.imported.settings;
+    let found = [(after, before), (before, after)].into_iter().flat_map(|(own, other)| {
+        let lines = own.lines_not_in(other).into_iter();
+        let lines = lines.filter(move |(number, _)| is_same || own.ignores(*number));
+        lines.map(|(number, line)| format!("  line {number} of {}: {line}\n", own.name))
+    });
+    let found: Vec<String> = found.take(UNREAD_MAX + 1).collect();
+    if found.is_empty() {
+        return String::new();
+    }
+    let more = if found.len() > UNREAD_MAX { "  and more\n" } else { "" };
+    let lines = found[..found.len().min(UNREAD_MAX)].concat();
+    format!(
+        "These changes make no difference to the simulation, so check them yourself:\n{lines}{more}"
+    )
 }
 
 /// Whether a file is neither a log nor a configuration. A pipe cannot be read twice, and what is no file may be a sample.
@@ -389,6 +415,7 @@ impl Drilled<'_> {
         &self,
         old: &Self,
         [old_name, name]: [String; 2],
+        unread: &str,
     ) -> Result<(String, bool), Failure> {
         let set = self.set;
         let read = [old, self].map(|own| move |set: &Overrides| Ok(own.given.read(set)?.0));
@@ -403,7 +430,7 @@ impl Drilled<'_> {
         let set: Vec<String> = set.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let with = if set.is_empty() { "" } else { " with " };
         let names = [old_name, name + with + &set.join(", ")];
-        let table = text::differences(&names, &objective, &differences);
+        let table = unread.to_owned() + &text::differences(&names, &objective, &differences);
         let careful = text::careful(drill::guesses(&after).iter());
         let text = if self.is_quiet {
             let mut answer = json::differences(&objective, &differences);

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::Scenario;
+use crate::base::arrange::Arrange;
 use crate::document::error::ConfigError;
 use crate::document::prelude::*;
 use crate::document::reader::UNKNOWN_KEY;
@@ -22,7 +23,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         (place, key)
     });
     let mut placed: Vec<_> = placed.collect();
-    placed.sort_by_key(|(place, _)| *place);
+    placed.arrange_by_key(|(place, _)| *place);
     let mut keys: Vec<Key> = placed.into_iter().map(|(_, key)| key).collect();
     for row in include_str!("keys.txt").lines().filter(|row| !row.starts_with('#')) {
         let (next, row) = row.split_once('|').expect("the key that follows it");

@@ -10,6 +10,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, Origin};
+use crate::base::arrange::Arrange;
 
 /// Which text a place is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,7 +199,7 @@ fn entries(table: &DeTable<'_>, text: Text, offset: usize, depth: usize) -> Vec<
             node: node(value, text, offset, depth),
         })
         .collect();
-    entries.sort_by_key(|entry| entry.key_place.span.start);
+    entries.arrange_by_key(|entry| entry.key_place.span.start);
     entries
 }
 

@@ -3,6 +3,7 @@
 //! They are handled in the order of time, then node. Of simultaneous ones, clients in a closed loop come first, by number.
 
 use super::state::{Nodes, Run, Tick, Wake};
+use crate::base::arrange::Arrange;
 use crate::base::time::Nanos;
 use crate::config::setup::Setup;
 use crate::model::result::Outcome;
@@ -24,7 +25,7 @@ pub fn run(tick: &mut Tick<'_>) {
         astray.extend(arrivals.drain(..).map(|arrival| (node, arrival)));
     }
     // The sort is stable: simultaneous arrivals of one node stay in order.
-    astray.sort_by_key(|&(node, arrival)| (arrival.at_ns, node));
+    astray.arrange_by_key(|&(node, arrival)| (arrival.at_ns, node));
     for (node, arrival) in astray {
         place_clients(setup, arrival.at_ns + 1, roster, nodes, &mut workers[0].kinds);
         let to = match roster.place(node, arrival.at_ns) {

@@ -8,6 +8,7 @@ use bevy_ecs::prelude::*;
 use super::event_loop::EventLoop;
 use super::observations::Observations;
 use super::state::Run;
+use crate::base::arrange::Arrange;
 use crate::base::time::Nanos;
 use crate::config::fault_schedule::NodeChange;
 use crate::config::setup::Setup;
@@ -52,7 +53,7 @@ pub fn add_node(
 fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
     let mut suspicions: Vec<(u32, Nanos)> =
         nodes.iter().flat_map(|node| &node.suspicions).copied().collect();
-    suspicions.sort_unstable();
+    suspicions.arrange_by(Ord::cmp);
     let changes = &setup.plan.nodes;
     let mut first_ns = Vec::new();
     for (place, crash) in changes.iter().enumerate() {
@@ -127,7 +128,7 @@ pub fn sent_requests<'a>(
         }
         all.extend(workers.iter().flat_map(|worker| worker.outbox.pending()).map(name));
         all.extend(event_loop.iter().flat_map(|events| &events.sent).map(|(_, sent)| name(sent)));
-        all.sort_unstable();
+        all.arrange_by(Ord::cmp);
     }
     all
 }

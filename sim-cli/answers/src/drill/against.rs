@@ -58,7 +58,14 @@ pub fn against([old, new]: [&Fleet<'_>; 2]) -> Result<(Objective, Vec<Difference
     let is_missing = |pair: &[Option<Accident>; 2]| {
         pair[1].as_ref().is_none_or(|found| new.accidents.iter().all(|own| own.name != found.name))
     };
-    let pairs: Vec<[Option<Accident>; 2]> = of_new.chain(of_old.filter(is_missing)).collect();
+    let mut pairs: Vec<[Option<Accident>; 2]> = of_new.chain(of_old.filter(is_missing)).collect();
+    for pair in &mut pairs {
+        // Slower health checks make an accident longer. Shares of different times cannot be compared.
+        if let [Some(old), Some(new)] = pair {
+            old.lasts_ns = old.lasts_ns.max(new.lasts_ns);
+            new.lasts_ns = old.lasts_ns;
+        }
+    }
     let own = |side: usize| pairs.iter().filter_map(|pair| pair[side].clone()).collect::<Vec<_>>();
     let (mut objective, mut before) = as_it_is(old, &own(0), None)?;
     if !new.scenario.objective.is_empty() {

@@ -59,7 +59,7 @@ impl Amount {
             let mut first = self.first.to_vec();
             first.retain(|amount| *amount <= self.most);
             first.dedup();
-            return first;
+            return if first.is_empty() { vec![self.most] } else { first };
         }
         let parts = AT_ONCE.min(left) + usize::from(is_known);
         let place = |part: usize| found.holds + self.step * (steps * part / parts) as f64;

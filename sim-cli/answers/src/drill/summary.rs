@@ -1,6 +1,6 @@
 //! What a drill says first: the worst accident and the line that helps, how much traffic the fleet carries, and how few servers do.
 
-use lbsim_import::proxy::edit::{Advice, Configured, Edit};
+use lbsim_import::proxy::edit::{Advice, Configured, Edit, OWN};
 use sim_core::report::Point;
 
 use super::changes::{Change, are_pods};
@@ -203,9 +203,19 @@ pub fn edits(file: Option<&Configured>, change: &Change) -> Option<Vec<Edit>> {
 /// What to write where: the finished lines of the file, or else the lines and their places.
 pub fn steps(file: Option<&Configured>, change: &Change) -> Vec<Step> {
     let Some((file, edits)) = file.zip(edits(file, change)) else {
-        let step = |(place, lines): (&str, Vec<&str>)| Step {
-            what: format!("Write {place}:"),
-            lines: lines.into_iter().map(str::to_owned).collect(),
+        let step = |(place, lines): (&str, Vec<&str>)| {
+            // A check that asks at another place takes all servers out.
+            let has = |key: &&str| lines.iter().any(|line| line.contains(&format!("{key}: ")));
+            let own: Vec<&str> = OWN.into_iter().filter(has).collect();
+            let own = if own.is_empty() {
+                String::new()
+            } else {
+                format!(", with your own {}", own.join(" and "))
+            };
+            Step {
+                what: format!("Write {place}{own}:"),
+                lines: lines.into_iter().map(str::to_owned).collect(),
+            }
         };
         return change.places().map(step).collect();
     };

@@ -1,5 +1,6 @@
 //! What directives mean for a scenario, by `directives.txt`.
 
+use sim_core::base::arrange::Arrange;
 use sim_core::base::time::Nanos;
 use sim_core::document::tables::{at, set, take};
 use sim_core::document::units::{format_duration, parse_duration};
@@ -249,7 +250,7 @@ fn failures(given: &str) -> String {
 
 /// Lays effects over settings.
 pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
-    effects.sort_by_key(|effect| effect.rank);
+    effects.arrange_by_key(|effect| effect.rank);
     for Effect { rank, key, value, .. } in effects {
         if rank == Rank::Usual {
             take(settings, key);

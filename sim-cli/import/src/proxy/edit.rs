@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use sim_core::base::arrange::Arrange;
+
 use super::yaml::{self, Node};
 use super::{Fleet, chosen, read, rest};
 use crate::usable_name;
@@ -9,7 +11,7 @@ use crate::usable_name;
 /// Of NGINX: an `upstream` has one of them.
 const METHODS: [&str; 5] = ["least_conn", "random", "hash", "ip_hash", "least_time"];
 /// Advice has some value for these keys, and the user's file has the right one.
-const OWN: [&str; 2] = ["path", "port"];
+pub const OWN: [&str; 2] = ["path", "port"];
 /// A probe, a hook or a health check has one of them.
 const HANDLERS: &str =
     "exec sleep httpGet tcpSocket grpc http_health_check tcp_health_check grpc_health_check";
@@ -47,6 +49,31 @@ impl Configured {
         Some(Self { name, lines: text.lines().map(str::to_owned).collect(), fleet })
     }
 
+    /// The lines that `other` lacks, with their numbers, without comments.
+    pub fn lines_not_in(&self, other: &Self) -> Vec<(usize, &str)> {
+        let mut others: Vec<&str> = other.lines.iter().map(|line| line.trim()).collect();
+        let is_new = |(_, line): &(usize, &str)| match others.iter().position(|own| own == line) {
+            Some(place) => {
+                others.remove(place);
+                false
+            }
+            None => !line.is_empty() && !line.starts_with('#'),
+        };
+        (1..).zip(self.lines.iter().map(|line| line.trim())).filter(is_new).collect()
+    }
+
+    /// Whether the fleet has the same settings without a line, counted from 1.
+    pub fn ignores(&self, number: usize) -> bool {
+        let settings = |left_out: usize| {
+            let lines = (1..).zip(&self.lines).filter(|(own, _)| *own != left_out);
+            let text: Vec<&str> = lines.map(|(_, line)| line.as_str()).collect();
+            let fleets = read(&text.join("\n"))?.ok()?;
+            let fleet = fleets.iter().find(|own| own.name == self.fleet.name)?;
+            Some(fleet.imported().ok()?.settings)
+        };
+        settings(number) == settings(0)
+    }
+
     /// In the order of the file. `None`: the file has no such place, or none in lines of its own.
     pub fn edits(&self, advice: &[Advice<'_>]) -> Option<Vec<Edit>> {
         let edits =
@@ -62,7 +89,7 @@ impl Configured {
             });
         let mut all = edits.collect::<Option<Vec<_>>>()?.concat();
         all.retain(|edit| edit.lines.len() != 1 || edit.text != self.line(edit.lines.start));
-        all.sort_by_key(|edit| (edit.lines.start, edit.lines.end));
+        all.arrange_by_key(|edit| (edit.lines.start, edit.lines.end));
         let mut edits: Vec<Edit> = Vec::new();
         for edit in all {
             match edits.last_mut() {

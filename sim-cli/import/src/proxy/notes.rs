@@ -1,5 +1,6 @@
 //! What people are told of the directives of a file: none is left out in silence.
 
+use sim_core::base::arrange::Arrange;
 use sim_core::base::text::counted;
 
 use crate::Imported;
@@ -33,7 +34,7 @@ impl Lines {
     }
 
     fn in_order(mut self) -> Vec<(usize, String)> {
-        self.0.sort();
+        self.0.arrange_by(Ord::cmp);
         self.0
     }
 

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use sim_core::base::arrange::Arrange;
 use sim_core::base::time::{MICROSECOND, Nanos, SECOND};
 use sim_core::model::trace::Stamp;
 
@@ -59,7 +60,7 @@ pub fn requests<'a>(lines: &[&'a str]) -> Vec<Vec<&'a str>> {
 pub fn columns(mut lines: Vec<Vec<&str>>) -> Vec<Column> {
     // Some lines may be cut off, or of another program.
     let mut widths: Vec<usize> = lines.iter().map(Vec::len).collect();
-    widths.sort_unstable();
+    widths.arrange_by(Ord::cmp);
     let usual = widths[widths.len() / 2];
     lines.retain(|fields| fields.len() == usual);
     let column = |number: usize| {
@@ -121,7 +122,7 @@ pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
     }
     put(Part::Time, 0, 0);
     // The whole time is at least that of the server.
-    times.sort_unstable();
+    times.arrange_by(Ord::cmp);
     let is_apache = times.is_empty()
         && microseconds(columns).is_some_and(|number| put(Part::Took, number, MICROSECOND));
     let mut parts = [Part::Took, Part::Service].into_iter();
@@ -162,7 +163,7 @@ fn microseconds(columns: &[Column]) -> Option<usize> {
         let Some(mut values) = numbers(column).collect::<Option<Vec<u64>>>() else { return false };
         let mut sizes = numbers(3).map(Option::unwrap_or_default).zip(&values);
         let is_size = sizes.all(|(size, value)| (size..size + HEADERS).contains(value));
-        values.sort_unstable();
+        values.arrange_by(Ord::cmp);
         !is_size && values[values.len() / 2] >= LEAST_US
     })
 }
