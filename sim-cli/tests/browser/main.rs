@@ -217,6 +217,12 @@ fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
     page.run("player.play(false); player.seek(20)");
     page.wait("/^Servers 4 and 5 of 12 are restarting/.test($('.sentence').textContent)");
 
+    // A policy that is written there is shown at once, in the same accident.
+    page.run(r#"write(text() + '\n[policy.mine]\nlowest = "active"'); check()"#);
+    page.wait("film.sides[1]?.name === 'mine' && film.events[0]?.kind === 'restart'");
+    page.run("undo()");
+    page.wait("film.sides[1]?.name !== 'mine'");
+
     // More servers stay for the next accident, and the list is of them.
     page.run("change('Servers', () => ({ edits: set('servers.0.count', 13) }))");
     page.wait("drill !== first && drill.known");

@@ -137,7 +137,7 @@ function showDrill() {
   $('#accidents').classList.toggle('old', !known);
   if (known && known !== drill.listed) showList(drill.listed = known);
   for (const button of $('#list').querySelectorAll('button')) button.ariaPressed = button.value === now.accident?.name;
-  const legend = known ? `Requests that fail, or else the p99. ✗ breaks the objective, ~ for a while: ${known.objective}.` : '';
+  const legend = known ? `Requests that fail, or else the p99. ✗ breaks the objective, ~ for a while: ${known.objective}. What all servers answer with errors does not count.` : '';
   $('#accidents p').replaceChildren(...coded(problem ?? legend));
   const reserve = known?.has_advice && waits ? [next] : known?.reserve ?? [];
   $('#reserve').replaceChildren(...reserve.map(text => make('p', {}, typeset(text))));

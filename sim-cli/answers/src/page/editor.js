@@ -8,7 +8,16 @@ const text = () => lines().map(line => line.textContent).join('\n');
 function write(text) {
   $('#toml').replaceChildren(...text.split('\n').map(line => make('div', {}, line || make('br'))));
 }
-const check = () => change('text', () => ({ toml: text() }));
+/** The names of the sections `[policy.NAME]`. */
+const sections = toml => [...toml.matchAll(/^\s*\[policy\.(?:([\w-]+)|"(.+?)")\]/gm)].map(([, name, quoted]) => name ?? quoted);
+/** A policy that was just written is shown, and one that was deleted no longer. */
+const check = () => change('text', () => {
+  const toml = text(), before = sections(now.toml), after = sections(toml);
+  const stays = name => after.includes(name) || !before.includes(name);
+  const added = after.find(name => !before.includes(name)), first = film?.free.map(({ policy }) => policy).find(stays);
+  if (added && first && added !== first) return { toml, sides: [first, added] };
+  return { toml, sides: now.sides.every(stays) ? now.sides : [] };
+});
 
 function showErrors(found) {
   errors = found;

@@ -58,6 +58,9 @@ function comparing(side, name) {
   const sides = film.free.map(({ policy }) => policy).with(side, name);
   return { sides, edits: sides.map(policy => ({ policy })) };
 }
-const choosePolicy = side =>
-  choose('policies and systems', policies, ({ name }) => change(`side ${side}`, () => comparing(side, name)));
+function choosePolicy(side) {
+  const own = sections(now.toml).filter(name => policies.every(known => known.name !== name));
+  const entries = [...own.map(name => ({ name, about: 'As the scenario has it.', group: 'Your own' })), ...policies];
+  choose('policies and systems', entries, ({ name }) => change(`side ${side}`, () => comparing(side, name)));
+}
 const chooseSample = () => choose('samples', samples, ({ toml }) => openFleet({ toml }));

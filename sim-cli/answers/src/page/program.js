@@ -128,7 +128,7 @@ function refuse({ errors: found, toml: edited }, toml, key) {
   }
   showErrors(found);
   const count = found.length > 1 ? `${found.length} errors` : 'An error';
-  tell(`${count} in the scenario${film ? ': this is the last version without' : ''}.`);
+  tell(`${count} in the scenario${film ? '. The film is that of the text before' : ''}.`);
 }
 
 const help = ({ allowed, fix }) => (allowed ? `; allowed: ${allowed}` : '') + (fix ? `; ${fix}` : '');

@@ -119,8 +119,17 @@ impl Drilled<'_> {
                 format!("That is: {}. This one comes closest: {own}", drill.objective.text())
             })
         } else {
-            let with = drill.help.first().map(|_| felt(drill, &points[1]));
-            let with = with.map(|felt| format!("With the change {felt}. ")).unwrap_or_default();
+            let with = drill.help.first().map(|best| {
+                let is_of =
+                    |rows: &[usize]| rows.iter().any(|own| drill.rows[*own].accident == *accident);
+                if is_of(&drill.broken(0))
+                    && ![&best.cured, &best.eased, &best.costs].iter().any(|rows| is_of(rows))
+                {
+                    return "The change is for other accidents, and does little here. ".to_owned();
+                }
+                format!("With the change {}. ", felt(drill, &points[1]))
+            });
+            let with = with.unwrap_or_default();
             // No table has letters here.
             (known >= Known::Line).then(|| with + &text::verdict(drill).replace(" (A)", ""))
         };

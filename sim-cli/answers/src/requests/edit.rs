@@ -42,6 +42,18 @@ pub fn edited(toml: &str, edits: &[Edit]) -> Result<String, String> {
 /// `None` if it is impossible.
 fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
     match edit {
+        // A section for each: so the user can add another one.
+        Edit::Set { set, to }
+            if set == "policy"
+                && let Value::InlineTable(all) = value(to) =>
+        {
+            let section = |(name, own)| {
+                (name, Item::Value(own).into_table().map_or_else(|own| own, Item::Table))
+            };
+            let mut sections: Table = all.into_iter().map(section).collect();
+            sections.set_implicit(true);
+            root.as_table_mut()?.insert(set, sections.into());
+        }
         Edit::Set { set, to } => {
             replace(at(root, &segments(set)?)?, value(to));
         }
