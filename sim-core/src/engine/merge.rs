@@ -6,6 +6,7 @@
 use std::iter;
 
 use super::state::{Node, Run, Tick};
+use crate::base::arrange::Arrange;
 use crate::base::ids::ServerId;
 use crate::messages::{Report, to_node};
 use crate::node::name_service;
@@ -39,7 +40,7 @@ pub fn run(tick: &mut Tick<'_>, quantum: u64) -> u64 {
         if in_order {
             own.extend(reports.iter().flat_map(|shard| &shard.to_all.due));
             own.retain(|report| !clock.links.cut_to_node(report.server, id));
-            own.sort_unstable_by_key(Report::order);
+            own.arrange_by_key(Report::order);
         }
         let to_all = if in_order { &[] } else { reports };
         with_policy!(index, policy => {
