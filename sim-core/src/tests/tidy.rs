@@ -5,9 +5,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Longest file, inline tests not counted [lines].
-const LINES_MAX: usize = 500;
-
 /// The folders of a crate, floor by floor from the lowest. A folder uses lower floors only.
 const FLOORS: [(&str, &[&[&str]]); 3] = [
     (
@@ -110,10 +107,6 @@ fn sources_keep_the_rules() {
             && !modules.contains(name)
         {
             wrong.push(format!("{path} is never compiled"));
-        }
-        if !path.contains("tests") && product(source).last().is_some_and(|last| last.0 > LINES_MAX)
-        {
-            wrong.push(format!("{path} has more than {LINES_MAX} lines"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

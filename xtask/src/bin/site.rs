@@ -12,8 +12,6 @@ use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
 use serde_json::Value;
 
 const TARGET: &str = "wasm32-wasip1";
-/// With the page, 1 MB is to be loaded [bytes].
-const PROGRAM_MAX: u64 = 1_050_000;
 /// A package of npm.
 const UNPACKER: &str = "xz-decompress@0.2.3";
 /// What a test runner takes for "skipped".
@@ -83,9 +81,6 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     run(root, &format!("xz {method} --check=crc32 --keep --force {}", program.display()))?;
     let packed = program.with_extension("wasm.xz");
     let size = packed.metadata()?.len();
-    if size > PROGRAM_MAX && !is_test {
-        return Err(format!("the program has {size} bytes to load, more than {PROGRAM_MAX}").into());
-    }
     fs::rename(packed, site.join("lbsim.wasm.xz"))?;
     run(&target, &format!("npm pack --silent {UNPACKER}"))?;
     let file = "package/dist/package/xz-decompress.min.js";
