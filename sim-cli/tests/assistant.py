@@ -9,8 +9,8 @@ import anyio
 import lbsim
 from mcp import Client, StdioServerParameters
 
-EJECTS = "observe layer7 error-limit 3 on-error mark-down"
-OLD = f"backend app\n  balance leastconn\n  default-server check {EJECTS}\n"
+RETRIES = "  retry-on conn-failure empty-response 500 502 503\n"
+OLD = f"backend app\n  mode http\n  balance random\n  option redispatch\n{RETRIES}  default-server check\n"
 OLD += "".join(f"  server s{number} 10.0.0.{number}:80\n" for number in range(12))
 LOAD = {"rate": "100/s", "slots": "45%"}
 LONG = {"files": ["web-shop"], "set": {"servers.0.count": 4000, "workload.arrivals.poisson.rate": "400000/s"}}
@@ -46,12 +46,12 @@ async def main(folder):
             assert result.is_error == is_error, text
             return text
 
-        text = await call("drill_against", old=str(old), new_text=OLD.replace("observe layer7", ""), **LOAD)
+        text = await call("drill_against", old=str(old), new_text=OLD.replace(RETRIES, ""), **LOAD)
         first, second = text.splitlines()[:2]
         assert first.startswith("the new text breaks") and "FAIL" in second and "a server answers errors" in second, text
 
-        text = await call("drill", text=OLD.replace(EJECTS, ""), **LOAD)
-        assert text.startswith("Your worst accident") and "Change line 3 of the text to:" in text, text
+        text = await call("drill", text=OLD.replace(RETRIES, ""), **LOAD)
+        assert text.startswith("Your worst accident") and "Add after line 1 of the text:" in text, text
 
         text = await call("import", files=[str(old)], **LOAD)
         assert text.index("45 % busy") < text.index("[[servers]]"), text

@@ -46,7 +46,7 @@ assert "write a share such as 0.45" in message(lbsim.fleet, "haproxy.cfg", rate=
 room = tempfile.TemporaryDirectory()
 os.chdir(room.name)
 os.environ["TMPDIR"] = tempfile.tempdir = room.name
-Path("haproxy.cfg").write_text("backend app\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(6)))
+Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(6)))
 
 # A drill says its sentences, and all of its table is shown.
 with contextlib.redirect_stdout(io.StringIO()) as printed:

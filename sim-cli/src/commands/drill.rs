@@ -259,23 +259,27 @@ fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2],
     Ok([(name(old), before, kept), (new, after, source)])
 }
 
-/// The changed lines of two configurations that the simulation does not see; the old one first.
+/// Lists the changed lines that have no effect on the simulation, by number and directive name.
+/// Their values are never printed: these are the lines that hold passwords and tokens.
 fn unread([old, new]: [&Source; 2]) -> String {
     let (Some(before), Some(after)) = (&old.file, &new.file) else { return String::new() };
     let is_same = old.imported.settings == new.imported.settings;
-    let found = [(after, before), (before, after)].into_iter().flat_map(|(own, other)| {
-        let lines = own.lines_not_in(other).into_iter();
-        let lines = lines.filter(move |(number, _)| is_same || own.ignores(*number));
-        lines.map(|(number, line)| format!("  line {number} of {}: {line}\n", own.name))
+    let changed = [(after, before), (before, after)].into_iter().flat_map(|(file, other)| {
+        let numbers = file.lines_not_in(other).into_iter();
+        numbers.filter(move |number| is_same || file.ignores(*number)).map(|number| {
+            let name = file.directive_name(number).map(|name| format!(": {name}"));
+            format!("  line {number} of {}{}\n", file.name, name.unwrap_or_default())
+        })
     });
-    let found: Vec<String> = found.take(UNREAD_MAX + 1).collect();
-    if found.is_empty() {
+    let changed: Vec<String> = changed.take(UNREAD_MAX + 1).collect();
+    if changed.is_empty() {
         return String::new();
     }
-    let more = if found.len() > UNREAD_MAX { "  and more\n" } else { "" };
-    let lines = found[..found.len().min(UNREAD_MAX)].concat();
+    let more = if changed.len() > UNREAD_MAX { "  and more\n" } else { "" };
+    let lines = changed[..changed.len().min(UNREAD_MAX)].concat();
     format!(
-        "These changes make no difference to the simulation, so check them yourself:\n{lines}{more}"
+        "lbsim does not simulate these changed lines. Review them yourself; values are not shown:\n\
+         {lines}{more}"
     )
 }
 

@@ -10,7 +10,9 @@ use bench_harness::execute::Progress;
 use bench_harness::files::{self, SCENARIOS, cannot_read};
 use bench_harness::simulate::EarlierRuns;
 use comfy_table::{LineStyle, Table, TableStyle};
-use lbsim_answers::drill::{self, Change, Drill, Fleet, Row, Simulate, ms, p99_ms, share};
+use lbsim_answers::drill::{
+    self, Change, Drill, Fleet, Placeholder, Row, Simulate, ms, p99_ms, share,
+};
 use lbsim_answers::output::Failure;
 use lbsim_answers::scenario::{Overrides, name, parse_override};
 use lbsim_import::proxy::{self, chosen};
@@ -32,8 +34,9 @@ const MOST_PER_S: f64 = 2_500.0;
 const SERVERS_LEAST: u32 = 10;
 /// Load balancers of a run: each is a process.
 const NODES_MOST: u32 = 4;
-/// Processes at the same time.
-const PROCESSES_MOST: usize = 32;
+/// The most proxy processes that run concurrently. Caddy and Traefik keep hundreds of idle
+/// connections each, and 28 of them exhausted a limit of 20,000 open files.
+const PROCESSES_MOST: usize = 16;
 /// Times are not true if requests come later [ms].
 const LATE_MS: f64 = 3.0;
 /// So many more or fewer requests fail really, as a share of all, and of those that fail: more is not by chance.
@@ -207,7 +210,11 @@ impl Configuration {
 impl Case<'_> {
     fn trials(&self) -> impl Iterator<Item = Trial> {
         let lines = self.change.lines.iter();
-        let lines = lines.map(|line| Line { place: line.spot.clone(), text: line.text.clone() });
+        // Emulated servers respond to a health check at any path.
+        let lines = lines.map(|line| Line {
+            place: line.spot.clone(),
+            text: line.text.replace(Placeholder::HealthCheckPath.token(), "/"),
+        });
         let lines: Vec<Line> = lines.collect();
         let runs = self.simulated.runs.iter();
         runs.map(move |run| {

@@ -60,9 +60,9 @@ fn a_drill_finds_what_breaks_a_fleet_and_what_helps() {
             "\n  A  Write in `backend`",
             "Test it with `haproxy -c -f haproxy.cfg`",
             "Nobody can tell how few servers are enough: yours are only 2.5 % busy",
-            "\n       retry-on all-retryable-errors\n",
+            "\n       http-request disable-l7-retry unless METH_GET\n",
             "\n     cures: a server answers errors, and fast",
-            "\n     careful: requests may run twice, payments too; when all servers fail, they get several times the requests\n",
+            "\n     risks: Only GET and HEAD requests are retried ",
             "why they hurt",
             "FAIL  must do no harm: two answer errors",
             "servers that may die at once: ",
@@ -165,8 +165,9 @@ fn the_three_sentences_are_true() {
     let mut lines: Vec<String> = room.read("haproxy.cfg").lines().map(str::to_owned).collect();
     for edit in drill["changes"][0]["edits"].as_array().expect("edits").iter().rev() {
         let (line, text) = (number(&edit["line"]) as usize, edit["text"].as_str().expect("a line"));
-        says(&format!("Change line {line} of haproxy.cfg to:   {text} "));
-        lines[line - 1] = text.to_owned();
+        let replaced = number(&edit["replaces"]) as usize;
+        says(text.lines().next().expect("a line"));
+        lines.splice(line - 1..line - 1 + replaced, [text.to_owned()]);
     }
     room.write("haproxy.cfg", &lines.join("\n"));
     import("new.toml");
@@ -189,11 +190,8 @@ fn the_three_sentences_are_true() {
     );
     let errors = r#"--set duration=28s --set faults=[{at="3s",for="20s",fail_fast={servers="0..1",checks="pass"}}]"#;
     is_near(run("old.toml", 1.0, errors)[0], 0.4, 0.125);
-    is_near(
-        run("new.toml", 1.0, errors)[0],
-        number(&drill["accidents"][0]["with"][0]["failed_share"]),
-        0.3,
-    );
+    let promised = number(&drill["accidents"][0]["with"][0]["failed_share"]);
+    assert!((run("new.toml", 1.0, errors)[0] - promised).abs() < 0.002, "{promised}: {text}");
 
     let times = 1.0 + number(&drill["reserves"][1]["curves"][0]["holds"]) / 100.0;
     says(&format!("You carry {times} times today's 50 requests/s for hours."));
@@ -206,7 +204,9 @@ fn the_three_sentences_are_true() {
     let fewer = |count: f64, more: &str| format!("--set servers.0.count={count} {more}");
     let dies = r#"--set duration=28s --set faults=[{at="3s",for="20s",crash.servers="0..1"}]"#;
     assert!(holds(run("new.toml", 1.2, &fewer(enough, dies))), "{text}");
-    assert!(!holds(run("new.toml", 1.2, &fewer(enough - 3.0, dies))), "{text}");
+    assert_eq!(with["too_few"]["accident"], "after all servers have failed for 5 s");
+    let outage = r#"--set duration=28s --set warmup=8s --set faults=[{at="3s",for="5s",fail_fast.servers="100%"}]"#;
+    assert!(!holds(run("new.toml", 1.2, &fewer(enough - 3.0, outage))), "{text}");
     let mean_ms = run("new.toml", 1.0, &fewer(enough, "--set duration=28s"))[2];
     is_near(mean_ms, number(&with["latency_ms_mean"]), 0.02);
     let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;

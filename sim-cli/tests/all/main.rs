@@ -14,6 +14,7 @@ mod report;
 mod reports;
 mod room;
 mod run;
+mod safety;
 mod start;
 mod sweep;
 mod sweep_faults;

@@ -56,12 +56,12 @@ fn somebody_on_kubernetes_learns_that_the_autoscaler_is_too_slow() {
 
 /// A real NGINX takes both servers out for the errors of their database.
 #[test]
-fn lines_that_help_only_together_are_found() {
+fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
     let retried = "nginx.workload.retries.on = ['refused', 'lost', 'failed', 'timed_out']";
     let (_, text) =
         drilled(&fleet(retried, "count = 2, capacity = 16, service.exponential.mean = '50ms'", 50));
     let (first, _) = text.split_once("\n\n").expect("paragraphs");
-    has(first, &["max_fails=0\n", "least_conn;\n"]);
+    has(first, &["max_fails=0\n", "proxy_connect_timeout 1s;\n"]);
 }
 
 #[test]

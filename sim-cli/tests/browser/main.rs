@@ -300,7 +300,7 @@ fn the_tour_leads_to_a_fleet_of_ones_own() {
     let folder = tempfile::tempdir().expect("a folder");
     let (_server, mut page) = open(folder.path(), &[]);
     page.wait(
-        "/leastconn [1-9].*, with a check/.test(document.querySelector('.sentence')?.textContent)",
+        "/leastconn [1-9].*, random with retries/.test(document.querySelector('.sentence')?.textContent)",
     );
     page.run("$('#begin a').click()");
     page.wait("location.hash === '#tour-1' && $('#title').textContent === tour[0].title");

@@ -36,6 +36,15 @@ settings! {
             Brief("", "{ \"workload.timeout\" = \"1s\" }", ByName(as_written(""))), "none";
         => Self::check;
     }
+
+    /// The application protocol between the load balancers and the servers.
+    #[derive(Copy, Eq)]
+    pub enum Protocol {
+        /// The load balancers forward HTTP requests and see the status of each response.
+        "http" => Http;
+        /// Any other protocol, such as plain TCP, FastCGI or gRPC, or HTTP that the load balancers do not parse.
+        "other" => Other;
+    }
 }
 
 impl Accident {

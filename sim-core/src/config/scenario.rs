@@ -87,6 +87,9 @@ settings! {
         "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(policies);
         /// Bound on a metric that is to hold while an accident of `lbsim drill` lasts. No effect on results.
         "objective" => objective: Vec<Expectation> = Vec::new(), Bounds(policies);
+        /// What the load balancers speak with the servers. `lbsim drill` recommends HTTP directives only for http. No effect on
+        /// results.
+        "protocol" => protocol: Protocol = Protocol::Http, OneOf;
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
         "guessed" => guessed: Vec<Guess> = Vec::new(), Tables;
         => Self::check;

@@ -53,7 +53,7 @@ impl Cause {
     const WAVES: Self = Self("crashes in waves", "a server that crashes or is restarted because it is busy leaves its load to the others, and they follow: least connections helps, or a longer timeout of the liveness probe");
     const DIED: Self = Self("servers that died", "what is inside a server when it dies is lost: drain it first, or retry what may run twice");
     const NODES_DIED: Self = Self("load balancers that died", "who uses a load balancer that is gone fails until another one takes over: a quicker failover helps, such as a shorter `advert_int` of keepalived or TTL in DNS");
-    const ERRORS: Self = Self("errors", "servers that answer errors stay in use: ejecting them for errors helps, for health checks may pass");
+    const ERRORS: Self = Self("errors", "servers that answer errors stay in use, and their health checks may pass: retrying idempotent requests on another server helps");
     const UNFINISHED: Self = Self("unfinished", "requests have no answer at the end of the run: a longer `drain` follows them");
 }
 
@@ -429,12 +429,12 @@ impl Point {
             Cause::DOWN | Cause::ERRORS
                 if outlier_ejection.is_some() && health_checks.is_none() =>
             {
-                "it sends to failed servers until it ejects them, and ejects only a part: a higher \
-                 `outlier_ejection.max_ejected` (`max_ejection_percent`) helps, or health checks"
+                "it sends to failed servers until it ejects them, and ejects at most \
+                 `outlier_ejection.max_ejected` (`max_ejection_percent`) of them: active health checks help"
             }
             Cause::ERRORS if prefers_idle => {
                 "a server that answers errors at once has no open requests, so it gets most of the next ones: a random or \
-                 round robin selection helps, or ejecting it for errors"
+                 round robin selection helps"
             }
             Cause::NO_SERVER | Cause::FULL_SERVERS | Cause::TOO_FEW_SERVERS
                 if is_calm && let Some(limit) = self.tight_limit() =>

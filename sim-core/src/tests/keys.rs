@@ -14,6 +14,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("expect", "it judges a run: tests of `lbsim run`"),
     ("objective", "as expect: tests of `lbsim drill`"),
     ("drill", "as objective"),
+    ("protocol", "as objective"),
     ("guessed", "it warns people: config/guessed.rs"),
     ("system", "it stands for other keys: config/scenario/tests.rs, tests of presets"),
     ("policy.SYSTEM", "as system"),

@@ -211,7 +211,7 @@ fn lonely(layers: &[Layer], number: usize) -> Option<String> {
     is_lonely.then(|| {
         format!(
             "each server of `{}` has a load balancer of its own, and answers errors while that is gone: a retry on another server \
-             helps, or ejecting servers for errors",
+             helps",
             caller.name
         )
     })

@@ -2,7 +2,7 @@
 
 use sim_core::config::Scenario;
 
-use super::changes::{CALLS, Change, Line, changes};
+use super::changes::{CALLS, Change, Line, entries};
 
 pub fn retries(scenario: &Scenario) -> bool {
     scenario.balancer(0).attempts.retries.max > 0
@@ -32,7 +32,7 @@ pub fn pool(scenario: &Scenario) -> Option<Change> {
     let of_server = calls.each * scenario.arrivals_per_s() / f64::from(scenario.server_count());
     let usual = (4.0 * of_server * calls.latency_ns / 1e9).ceil().max(1.0);
     let limit = calls.limit.map_or(usual, f64::from).to_string();
-    let change = changes("caller", group.count, true).remove(0);
+    let change = entries("caller", group.count).remove(0).change;
     let lines = change.lines.into_iter();
     let lines = lines.map(|line| Line { text: line.text.replace(CALLS, &limit), ..line });
     let settings = change.settings.to_string().replace(&format!("\"{CALLS}\""), &limit);

@@ -1,27 +1,26 @@
-//! Lines of configuration that may help, by system.
+//! The configuration changes that a drill can try, read from `changes.toml`.
 
 use std::sync::LazyLock;
 
-use sim_core::config::{Scenario, ServerGroup};
+use serde::Deserialize;
+use sim_core::config::{Avoid, NextCheck, Protocol, Scenario, ServerGroup};
 use sim_core::document::reader::covers;
 use sim_core::document::tables::{at, lay, set};
 use sim_core::document::toml_tree::name;
 use toml::{Table, Value};
 
+use super::safety::{self, Hazard, Risk};
+
 const TWICE: &str = "{twice}";
 /// Stands for four times the calls that a server has under way on the mean.
 pub const CALLS: &str = "{calls}";
-/// Stands for all servers but one, or the most retries that there may be.
-const OTHERS: &str = "\"{others}\"";
-
-/// Marks what helps only where fleets call others.
-const BETWEEN_FLEETS: &str = "between_fleets";
 
 static CHANGES: LazyLock<Table> =
     LazyLock::new(|| include_str!("changes.toml").parse().expect("TOML"));
 
-/// So many retries of a request are no storm.
-const RETRIES_FEW: i64 = 3;
+/// More retries per request than this count as uncapped. It is HAProxy's default, the highest
+/// among the proxies that have a limit.
+const CAPPED_RETRIES_MAX: u32 = 3;
 
 /// Longer lines are shortened in sentences [bytes].
 const LONG: usize = 60;
@@ -36,8 +35,96 @@ pub struct Line {
     pub spot: String,
     /// In YAML the keys that lead there; otherwise empty.
     pub path: String,
-    /// Whether retries that stand here repeat requests that change something, such as payments.
-    pub repeats_post: bool,
+}
+
+/// A value that a directive needs and that only the user knows.
+///
+/// lbsim never invents one: a health check with the wrong path or port fails on every server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placeholder {
+    HealthCheckPath,
+    ContainerPort,
+}
+
+impl Placeholder {
+    /// The text that stands in for the value. It has spaces and braces so that proxies reject it.
+    pub const fn token(self) -> &'static str {
+        match self {
+            Self::HealthCheckPath => "{{your health check path}}",
+            Self::ContainerPort => "{{your container port}}",
+        }
+    }
+}
+
+impl Line {
+    /// The values that the user has to fill in before this line can be used.
+    pub fn placeholders(&self) -> impl Iterator<Item = Placeholder> {
+        let all = [Placeholder::HealthCheckPath, Placeholder::ContainerPort];
+        all.into_iter().filter(|placeholder| self.text.contains(placeholder.token()))
+    }
+}
+
+/// A condition under which a change is tried: an item of `needs` in `changes.toml`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Condition {
+    /// The scenario has more than one tier.
+    Dependencies,
+    /// The load balancers forward HTTP to the servers.
+    Http,
+    /// Active health checks of any kind are configured.
+    Checks,
+    /// No active health checks are configured.
+    NoChecks,
+    /// Health checks are missing, or only open a connection.
+    NoRequestChecks,
+    /// A retry goes to the server that just failed.
+    RetriesOnSameServer,
+    /// A request can be retried more than [`CAPPED_RETRIES_MAX`] times.
+    UncappedRetries,
+}
+
+impl Condition {
+    fn holds(self, tier: &Scenario, has_dependencies: bool) -> bool {
+        let balancer = tier.balancer(0);
+        let retries = &balancer.attempts.retries;
+        // Reconnecting is modeled as a health check, but the user has not configured it.
+        let checks = balancer.health.health_checks;
+        let checks = checks.filter(|checks| !matches!(checks.next, NextCheck::Reconnect(_)));
+        match self {
+            Self::Dependencies => has_dependencies,
+            Self::Http => tier.protocol == Protocol::Http,
+            Self::Checks => checks.is_some(),
+            Self::NoChecks => checks.is_none(),
+            Self::NoRequestChecks => !checks.is_some_and(|checks| checks.are_requests()),
+            Self::RetriesOnSameServer => retries.avoid == Avoid::Others,
+            Self::UncappedRetries => retries.max > CAPPED_RETRIES_MAX,
+        }
+    }
+}
+
+/// The value of a change in `changes.toml`. The head of that file describes the keys.
+#[derive(Deserialize)]
+struct Declaration {
+    #[serde(default)]
+    needs: Vec<Condition>,
+    #[serde(default)]
+    with: Vec<String>,
+    guard: Option<String>,
+    measured_load: Option<String>,
+    #[serde(rename = "where")]
+    place: Option<String>,
+    #[serde(flatten)]
+    settings: Table,
+}
+
+/// A change of `changes.toml` before it is checked against a fleet.
+pub struct Entry {
+    pub change: Change,
+    needs: Vec<Condition>,
+    with: Vec<String>,
+    guard: Option<String>,
+    measured_load: Option<String>,
 }
 
 /// Lines of the load balancer's configuration, and what they change of `[policy.NAME]`, or of the scenario if the policy is none of
@@ -48,12 +135,16 @@ pub struct Change {
     pub line: String,
     pub lines: Vec<Line>,
     pub settings: Table,
+    /// What the user must know before applying the change.
+    pub risks: Vec<Risk>,
+    /// Why the change must not be recommended for this fleet, if it must not.
+    pub hazard: Option<Hazard>,
 }
 
 impl Change {
     pub fn new(lines: Vec<Line>, settings: Table) -> Self {
         let texts: Vec<&str> = lines.iter().map(|line| &*line.text).collect();
-        Self { line: texts.join("  +  "), lines, settings }
+        Self { line: texts.join("  +  "), lines, settings, ..Self::default() }
     }
 
     /// The same of the load balancers of a fleet behind, whose settings stand at this path.
@@ -73,57 +164,44 @@ impl Change {
         self
     }
 
-    /// Both changes; `None` if one undoes a part of the other.
+    /// Combines two changes. Lines that both have appear once.
+    ///
+    /// Returns `None` if they give a setting different values, or if one includes the other.
     pub fn and(&self, other: &Self) -> Option<Self> {
-        let (mut own, mut others) = (Vec::new(), Vec::new());
-        flatten("", &self.settings, &mut own);
-        flatten("", &other.settings, &mut others);
-        let meets = |key: &str| own.iter().any(|(own, _)| covers(own, key) || covers(key, own));
-        let is_apart = !others.iter().any(|(key, _)| meets(key));
-        let mut settings = self.settings.clone();
-        lay(&mut settings, other.settings.clone());
-        let line = format!("{}  +  {}", self.line, other.line);
-        is_apart.then(|| Self { line, lines: [&self.lines[..], &other.lines].concat(), settings })
-    }
-
-    /// What to know if it sends requests again that a server may have worked on.
-    pub fn repeats(&self) -> Option<String> {
-        let retries = find(&self.settings, "retries")?;
-        let on = retries.get("on")?.as_array()?;
-        let is_unsent = |kind: &Value| ["refused", "full"].map(Some).contains(&kind.as_str());
-        (!on.iter().all(is_unsent)).then(|| {
-            let whose = if self.lines.iter().all(|line| line.repeats_post) {
-                "requests may run twice, payments too"
-            } else {
-                "POST requests are not repeated"
-            };
-            let times = match self.most_retries() {
-                Some(1) => "twice".to_owned(),
-                Some(max) => format!("{} times", max + 1),
-                None => "several times".to_owned(),
-            };
-            format!("{whose}; when all servers fail, they get {times} the requests")
-        })
-    }
-
-    /// The same as a sentence behind others.
-    pub fn careful(&self) -> String {
-        self.repeats().map_or_else(String::new, |risk| format!(" Careful: {risk}."))
-    }
-
-    /// How many times better it must be than others: a payment that runs twice is worse than errors, and so is a storm of retries
-    /// on servers that fail.
-    pub fn doubt(&self) -> f64 {
-        match self.repeats() {
-            None => 1.0,
-            Some(_) if self.lines.iter().all(|line| line.repeats_post) => 5.0,
-            Some(_) if self.most_retries().is_none_or(|most| most > RETRIES_FEW) => 3.0,
-            Some(_) => 2.0,
+        let (mut first, mut second) = (Vec::new(), Vec::new());
+        flatten("", &self.settings, &mut first);
+        flatten("", &other.settings, &mut second);
+        let conflicts = |setting: &(String, String)| {
+            let overlaps =
+                |(key, _): &(String, String)| covers(key, &setting.0) || covers(&setting.0, key);
+            !first.contains(setting) && first.iter().any(overlaps)
+        };
+        let includes = |all: &[_], some: &[_]| some.iter().all(|setting| all.contains(setting));
+        if second.iter().any(conflicts) || includes(&first, &second) || includes(&second, &first) {
+            return None;
         }
+        let mut both = self.clone();
+        lay(&mut both.settings, other.settings.clone());
+        let (shared, added): (Vec<&Line>, Vec<&Line>) =
+            other.lines.iter().partition(|line| self.lines.contains(line));
+        if shared.is_empty() {
+            both.line.extend(["  +  ", &other.line]);
+        } else {
+            both.line.extend(added.iter().flat_map(|line| ["  +  ", &line.text]));
+        }
+        both.lines.extend(added.into_iter().cloned());
+        both.risks.extend(other.risks.iter().filter(|risk| !self.risks.contains(risk)).cloned());
+        both.hazard = self.hazard.or(other.hazard);
+        Some(both)
+    }
+
+    /// Whether the change retries requests that a server may already have processed.
+    pub fn replays_requests(&self) -> bool {
+        self.risks.iter().any(|risk| matches!(risk, Risk::Retries { .. }))
     }
 
     /// As it is for a fleet; `None` if it raises a limit that this does not have, or that is higher there.
-    pub fn fitted(mut self, scenario: &Scenario) -> Option<Self> {
+    fn fitted(mut self, scenario: &Scenario) -> Option<Self> {
         let ServerGroup { autoscale, by_zone, .. } = &scenario.servers[0];
         let doubles = at(&self.settings, "servers.0.count").is_some();
         // Twice the servers are twice those of each zone.
@@ -153,15 +231,6 @@ impl Change {
         find(&self.settings, "retries")?.get("max")?.as_integer()
     }
 
-    /// With the probe that engines of a language model answer: at `/` they have nothing.
-    #[must_use]
-    pub fn for_engines(mut self) -> Self {
-        for text in self.lines.iter_mut().map(|line| &mut line.text).chain([&mut self.line]) {
-            *text = text.replace("path: /, port: 80}", "path: /health, port: 8000}");
-        }
-        self
-    }
-
     pub fn of<'c>(&'c self, today: &'c str) -> &'c str {
         self.settings.get("of").and_then(Value::as_str).unwrap_or(today)
     }
@@ -182,10 +251,9 @@ impl Change {
         lines.join(" + ")
     }
 
-    /// What to write, place by place.
-    pub fn places(&self) -> impl Iterator<Item = (&str, Vec<&str>)> {
-        let places = self.lines.chunk_by(|one, next| one.place == next.place);
-        places.map(|lines| (&*lines[0].place, lines.iter().map(|line| &*line.text).collect()))
+    /// The lines, grouped by their place in the configuration.
+    pub fn places(&self) -> impl Iterator<Item = &[Line]> {
+        self.lines.chunk_by(|one, next| one.place == next.place)
     }
 }
 
@@ -200,37 +268,57 @@ pub fn section<'s>(system: &'s str, group: &ServerGroup) -> &'s str {
     if system == "nginx" && are_pods(system, group) { "ingress_nginx" } else { system }
 }
 
-/// Those of a system, or of `lbsim`, for a fleet with so many servers. `has_fleets`: some of them call others.
-pub fn changes(system: &str, servers: u32, has_fleets: bool) -> Vec<Change> {
+/// All entries of a section of `changes.toml`, for a fleet with this number of servers.
+pub fn entries(section: &str, servers: u32) -> Vec<Entry> {
     let twice = servers.saturating_mul(2).to_string();
-    let others = servers.saturating_sub(1).clamp(1, 100).to_string();
-    let places = CHANGES.get(system).and_then(Value::as_table).into_iter().flatten();
-    let places = places.filter_map(|(spot, place)| Some((spot, place.as_table()?)));
-    let changes = places.flat_map(|(spot, changes)| {
-        let place = changes.get("where").and_then(Value::as_str).unwrap_or_default();
-        let path = changes.get("path").and_then(Value::as_str).unwrap_or_default();
-        let repeats_post =
-            changes.get("repeats_post").is_none_or(|is_so| is_so.as_bool() == Some(true));
-        let (twice, others) = (&twice, &others);
-        let change = move |(text, settings): (&String, &Value)| {
+    let mut entries = Vec::new();
+    for (spot, place) in CHANGES.get(section).and_then(Value::as_table).into_iter().flatten() {
+        let text_of = |key: &str| place.get(key).and_then(Value::as_str).unwrap_or_default();
+        let changes = place.as_table().into_iter().flatten();
+        for (text, value) in changes.filter_map(|(text, value)| Some((text, value.as_table()?))) {
+            let value = value.to_string().replace(&format!("\"{TWICE}\""), &twice);
+            let Declaration { needs, with, guard, measured_load, place, settings } =
+                toml::from_str(&value).expect("changes.toml is valid");
             let line = |text: &str| Line {
-                text: text.replace(TWICE, twice),
-                place: place.to_owned(),
+                text: text.replace(TWICE, &twice),
+                place: place.as_deref().unwrap_or(text_of("where")).to_owned(),
                 spot: spot.clone(),
-                path: path.to_owned(),
-                repeats_post,
+                path: text_of("path").to_owned(),
             };
-            let mut settings = settings.as_table()?.clone();
-            if settings.remove(BETWEEN_FLEETS).is_some() && !has_fleets {
-                return None;
-            }
-            let settings = settings.to_string();
-            let settings = settings.replace(&format!("\"{TWICE}\""), twice).replace(OTHERS, others);
-            Some(Change::new(text.lines().map(line).collect(), settings.parse().ok()?))
+            let change = Change::new(text.lines().map(line).collect(), settings);
+            entries.push(Entry { change, needs, with, guard, measured_load });
+        }
+    }
+    entries
+}
+
+/// The changes of a section of `changes.toml` that apply to one tier of a scenario, each with its
+/// risks. Those that must not be recommended are included, and have a [`Change::hazard`].
+pub fn changes(section: &str, tier: &Scenario, has_dependencies: bool) -> Vec<Change> {
+    let holds = |condition: &Condition| condition.holds(tier, has_dependencies);
+    let mut entries = entries(section, tier.servers[0].count);
+    // A change that lacks only HTTP stays, so that the drill can say why it is not recommended.
+    entries.retain(|entry| entry.needs.iter().all(|need| holds(need) || *need == Condition::Http));
+    let assess = |entry: &Entry| {
+        let companions = entry.with.iter();
+        let companions =
+            companions.filter_map(|name| entries.iter().find(|other| other.change.line == *name));
+        let mut change = companions.fold(entry.change.clone(), |change, companion| {
+            change.and(&companion.change).unwrap_or(change)
+        });
+        let (guard, measured_load) = (entry.guard.as_deref(), entry.measured_load.as_deref());
+        let assessment = if entry.needs.iter().all(holds) {
+            safety::assess(&change.settings, guard, measured_load, tier)
+        } else {
+            Err(Hazard::NotHttp)
         };
-        changes.iter().filter_map(change)
-    });
-    changes.collect()
+        match assessment {
+            Ok(risks) => change.risks = risks,
+            Err(hazard) => change.hazard = Some(hazard),
+        }
+        change.fitted(tier)
+    };
+    entries.iter().filter_map(assess).collect()
 }
 
 /// The value of a key in a table or in one of those in it.
@@ -251,4 +339,4 @@ pub fn flatten(path: &str, table: &Table, found: &mut Vec<(String, String)>) {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -14,7 +14,7 @@ use sim_core::model::key_parts::KeysConfig;
 use toml::{Table, Value};
 
 use super::chains::{pool, retries, together};
-use super::changes::{Change, are_pods, changes, flatten, section};
+use super::changes::{Change, are_pods, changes, entries, flatten, section};
 use super::search::Simulate;
 use crate::scenario::Overrides;
 
@@ -89,7 +89,7 @@ impl<'a> Fleet<'a> {
         let checks = scenario.balancer(0).health.health_checks;
         let system = scenario.policies[0].system().map_or(LBSIM, |(system, _)| system.name);
         let asks = checks.is_some_and(|checks| checks.are_requests())
-            || changes(system, 1, false).iter().any(asks);
+            || entries(system, 1).iter().any(|entry| asks(&entry.change));
         let stretch = if longer.is_finite() { (longer.ceil() as u64).clamp(1, 1_000) } else { 1 };
         let mut fleet = Self {
             read,
@@ -204,12 +204,14 @@ impl<'a> Fleet<'a> {
         let has_fleets = !self.scenario.behind.is_empty();
         let of_system = |scenario: &Scenario, system| {
             let group = &scenario.servers[0];
-            let of_pods = are_pods(system, group).then(|| changes("pods", group.count, has_fleets));
-            let own = changes(section(system, group), group.count, has_fleets).into_iter();
-            let all = own.chain(of_pods.into_iter().flatten());
-            let all = all.filter_map(|change| change.fitted(scenario));
-            let has_tokens = group.conduct.tokens.is_some();
-            all.map(|own| if has_tokens { own.for_engines() } else { own }).collect::<Vec<_>>()
+            let mut all = changes(section(system, group), scenario, has_fleets);
+            if are_pods(system, group) {
+                // An ALB runs its own health checks and ignores the readiness probe.
+                let applies =
+                    |change: &Change| system != "aws_alb" || !change.sets("health_checks");
+                all.extend(changes("pods", scenario, has_fleets).into_iter().filter(applies));
+            }
+            all
         };
         let behind = |FleetBehind { name, scenario, .. }: &FleetBehind| {
             let policy = &scenario.policies[0];

@@ -28,6 +28,18 @@ const EASES: f64 = 0.5;
 /// No change is advised with which so many more requests fail in an accident that hurts already, as a share.
 const RUINS: f64 = 0.2;
 
+/// The simulation retries every request, but a proxy retries only idempotent ones, and retries add
+/// load during an outage. A change that replays requests must therefore be this many times better
+/// than one that does not.
+const REPLAY_PENALTY: f64 = 2.0;
+
+/// Whether a change turns a passing failure test into a failing one.
+///
+/// Such a change is never recommended, even if the test is one in which all servers fail.
+fn regresses(current: Mark, with_change: Mark) -> bool {
+    current != Mark::Breaks && with_change == Mark::Breaks
+}
+
 /// A change in the accidents that hurt.
 struct Tried {
     change: Change,
@@ -41,19 +53,23 @@ type Trial<'a> = dyn Fn(Vec<Change>) -> Result<Vec<Tried>, Failure> + 'a;
 
 impl Tried {
     fn solves(&self) -> bool {
-        self.holds && self.change.repeats().is_none()
+        self.holds && !self.change.replays_requests()
+    }
+
+    fn penalty(&self) -> f64 {
+        if self.change.replays_requests() { REPLAY_PENALTY } else { 1.0 }
     }
 
     /// In all of them.
     fn total(&self) -> f64 {
-        self.change.doubt() * (FAILED_FEW + self.harm.iter().sum::<f64>())
+        self.penalty() * (FAILED_FEW + self.harm.iter().sum::<f64>())
     }
 
     /// Whether it clearly helps in these accidents, or in those of one fleet: they say nothing of lines for another one.
     fn helps(&self, today: &Self, accidents: &[Accident]) -> bool {
         let total = |tried: &Self, fleet: &Option<String>| {
             let of_fleet = tried.harm.iter().zip(accidents).filter(|(_, own)| own.fleet == *fleet);
-            tried.change.doubt() * (FAILED_FEW + of_fleet.map(|(harm, _)| harm).sum::<f64>())
+            tried.penalty() * (FAILED_FEW + of_fleet.map(|(harm, _)| harm).sum::<f64>())
         };
         let is_clear = |own: &Accident| total(self, &own.fleet) < HELPS * total(today, &own.fleet);
         self.total() < today.total() && accidents.iter().any(is_clear)
@@ -146,9 +162,7 @@ impl Search<'_> {
         accidents: &'a [Accident],
     ) -> Result<Vec<&'a Accident>, Failure> {
         let points = self.points(accidents, std::slice::from_ref(change), ONE)?;
-        let breaks = |point: &Point| {
-            self.breaks(point) && !self.objective.is_close(point) && !is_lost(point)
-        };
+        let breaks = |point: &Point| self.breaks(point) && !self.objective.is_close(point);
         let broken = accidents.iter().zip(points).filter(|(_, points)| breaks(&points[0]));
         Ok(broken.map(|(accident, _)| accident).collect())
     }
@@ -180,10 +194,7 @@ impl Search<'_> {
         let today: Vec<Point> = hurting.iter().map(|(_, row)| one(&row.points[0])).collect();
         let now = today.iter().map(|point| self.objective.harm(point)).collect();
         let now = Tried { change: Change::default(), harm: now, holds: false };
-        let most = hurting.iter().zip(&now.harm);
-        let most =
-            most.map(|((_, row), harm)| if is_lost(&row.points[0]) { 1.0 } else { harm + RUINS });
-        let most: Vec<f64> = most.collect();
+        let most: Vec<f64> = now.harm.iter().map(|harm| harm + RUINS).collect();
         let (hurting, sound) = (accidents(&hurting), accidents(&sound));
         let given =
             today.iter().map(|own| Some(own).filter(|own| self.objective.is_beyond_help(own)));
@@ -311,9 +322,7 @@ impl Search<'_> {
                     help.cured.push(row);
                 } else if before == Mark::Breaks && harm(row, policy) < EASES * harm(row, 0) {
                     help.eased.push(row);
-                } else if before < after && after == Mark::Breaks
-                    || is_worse(&own.points[0], &own.points[policy])
-                {
+                } else if is_worse(&own.points[0], &own.points[policy]) {
                     help.costs.push(row);
                 }
             }
@@ -326,12 +335,8 @@ impl Search<'_> {
         });
         let mut help: Vec<(usize, f64, Help)> = help.collect();
         help.retain(|(policy, _, help)| {
-            let breaks = |row: &usize| {
-                let is_new = mark(*row, *policy) == Mark::Breaks && mark(*row, 0) < Mark::Breaks;
-                is_new && !is_lost(&rows[*row].points[0])
-            };
             let helps = !help.cured.is_empty() || !help.eased.is_empty();
-            helps && !help.costs.iter().any(breaks)
+            helps && !(0..rows.len()).any(|row| regresses(mark(row, 0), mark(row, *policy)))
         });
         help.arrange_by(|a, b| a.1.total_cmp(&b.1));
         for row in &mut drill.rows {
@@ -345,7 +350,59 @@ impl Search<'_> {
 
 #[cfg(test)]
 mod tests {
+    use bench_harness::execute::Executor;
+    use bench_harness::simulate::Task;
+
     use super::*;
+    use crate::drill::fleet::Fleet;
+    use crate::drill::search::{Simulate, as_it_is};
+    use crate::requests::Opened;
+    use crate::scenario::Overrides;
+
+    #[test]
+    fn only_a_test_that_newly_fails_is_a_regression() {
+        assert!(regresses(Mark::Holds, Mark::Breaks));
+        assert!(regresses(Mark::Briefly, Mark::Breaks));
+        assert!(!regresses(Mark::Breaks, Mark::Breaks));
+        assert!(!regresses(Mark::Holds, Mark::Briefly));
+    }
+
+    /// Marking a server down after three errors fixes the test in which one server returns errors.
+    /// It also ejects every server in the test in which all of them fail half of their requests.
+    #[test]
+    fn a_change_that_fails_a_passing_test_is_not_recommended() {
+        const FLEET: &str = "name = 'app'\nduration = '9s'\npolicy = 'haproxy_leastconn'\n\
+            workload.arrivals.poisson.rate = '200/s'\nnetwork.node_server.constant.mean = '5ms'\n\
+            servers = [{ count = 8, capacity = 8, service.constant.mean = '50ms' }]";
+        const MARK_DOWN: &str = "health_checks = { fast_interval = '1s', down_interval = '1s' }\n\
+            outlier_ejection = { consecutive_failures = 3, max_ejected = 1.0, ends = 'checks' }";
+        const ONE_FAILS: &str = "a server answers errors, and fast";
+        const ALL_FAIL: &str = "every server fails half of its requests";
+
+        let (opened, executor) = (Opened::new(None).expect("no file"), Executor::new(Some(1)));
+        let read = |overrides: &Overrides| opened.read(FLEET, overrides);
+        let simulate: &Simulate<'_> = &|scenarios| {
+            let plan = opened.plan_of(scenarios, FLEET).expect("a plan");
+            let task = Task::whole(&plan, &executor, &|_| Err(String::new()));
+            Ok(task.results()?.expect("all runs"))
+        };
+        let fleet = Fleet::new(FLEET, &[], &read, simulate).expect("a fleet");
+        let settings = MARK_DOWN.parse().expect("TOML");
+        let change = Change { line: "mark-down".to_owned(), settings, ..Change::default() };
+        // The number of recommendations from the whole search, and from its last step alone.
+        let recommendations = |names: &[&str]| -> Result<[usize; 2], Failure> {
+            let mut tests = fleet.accidents.clone();
+            tests.retain(|test| *test == fleet.accidents[0] || names.contains(&&*test.name));
+            let (objective, rows) = as_it_is(&fleet, &tests, None)?;
+            let search = Search { fleet: &fleet, objective };
+            let mut drills = [(); 2].map(|()| Drill { rows: rows.clone(), ..Drill::default() });
+            search.help(&mut drills[0], &[1], std::slice::from_ref(&change))?;
+            search.compare(&mut drills[1], vec![change.clone()])?;
+            Ok(drills.map(|drill| drill.help.len()))
+        };
+        assert_eq!(recommendations(&[ONE_FAILS]).ok(), Some([1, 1]));
+        assert_eq!(recommendations(&[ONE_FAILS, ALL_FAIL]).ok(), Some([0, 0]));
+    }
 
     fn tried(line: &str, harm: &[f64]) -> Tried {
         let settings = format!("{line} = 1").parse().expect("TOML");

@@ -6,12 +6,12 @@ use sim_core::base::time::seconds;
 use sim_core::report::Point;
 
 use super::against::Difference;
-use super::changes::Change;
+use super::changes::{Change, Placeholder};
 use super::fewest::Fewest;
 use super::judge::{MEAN, Mark, Objective, failed, p99_ms};
 use super::reserve::{Amount, Curve};
 use super::search::Drill;
-use super::summary;
+use super::{summary, text};
 use crate::comparison::usual;
 
 impl Mark {
@@ -50,11 +50,14 @@ pub fn json(drill: &Drill) -> Value {
         json!({ "name": row.accident.name, "today": points[0], "with": points[1..] })
     });
     let changes = drill.help.iter().map(|help| {
-        let Change { line, lines, settings } = &help.change;
-        let lines = lines.iter().map(|line| json!({ "text": line.text, "where": line.place }));
+        let Change { line, lines, settings, risks, .. } = &help.change;
+        let lines = lines.iter().map(|line| {
+            let placeholders: Vec<&str> = line.placeholders().map(Placeholder::token).collect();
+            json!({ "text": line.text, "where": line.place, "placeholders": placeholders })
+        });
         let edits = summary::edits(drill.file.as_ref(), &help.change).into_iter().flatten();
         let edits = edits.map(|Edit { lines, text }| json!({ "line": lines.start, "replaces": lines.len(), "text": text }));
-        json!({ "line": line, "lines": lines.collect::<Vec<_>>(), "edits": edits.collect::<Vec<_>>(), "settings": settings, "cures": names(&help.cured), "eases": names(&help.eased), "costs": names(&help.costs), "risks": help.change.repeats().into_iter().collect::<Vec<String>>() })
+        json!({ "line": line, "lines": lines.collect::<Vec<_>>(), "edits": edits.collect::<Vec<_>>(), "settings": settings, "cures": names(&help.cured), "eases": names(&help.eased), "costs": names(&help.costs), "risks": risks.iter().map(text::risk).collect::<Vec<_>>() })
     });
     let servers = drill.fewest.as_ref().and_then(|found| {
         let Fewest { own, enough, too_few, .. } = found.as_ref().ok()?;
@@ -81,6 +84,7 @@ pub fn json(drill: &Drill) -> Value {
         "objective": bounds(&drill.objective),
         "accidents": accidents.collect::<Vec<_>>(),
         "changes": changes.collect::<Vec<_>>(),
+        "not_recommended": drill.hazards.iter().copied().map(text::hazard).collect::<Vec<_>>(),
         "fewest_servers": servers,
         "reserves": reserves.collect::<Vec<_>>(),
         "assumed": assumed.collect::<Vec<_>>(),

@@ -236,7 +236,7 @@ pub fn goal_ms(scenario: &Scenario) -> Option<f64> {
     Some(scenario.workload.goals?.first_token_ns? as f64 / MILLISECOND as f64)
 }
 
-/// Whether so many requests fail whatever a load balancer does that a line is not refused for making it worse: that is a cost of it.
+/// Whether more than [`LOST`] of the requests fail whatever the load balancer does.
 pub fn is_lost(point: &Point) -> bool {
     doomed(point) > LOST
 }

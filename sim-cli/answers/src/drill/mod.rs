@@ -5,6 +5,7 @@
 mod fleet; // settings of an accident
 mod assumed; // guesses
 mod changes; // lines that may help
+mod safety; // changes that are never recommended
 mod chains; // and those of several fleets
 mod judge; // whether the objective holds
 mod search; // what is tried, and what it shows
@@ -19,7 +20,7 @@ pub mod text; // the answer on the terminal
 
 pub use against::{Difference, against};
 pub use assumed::guesses;
-pub use changes::Change;
+pub use changes::{Change, Placeholder};
 pub use fewest::fewest;
 pub use fleet::Fleet;
 pub use judge::{Row, failed, ms, p99, p99_ms, share};

@@ -1,6 +1,7 @@
 //! What a drill simulates: today's policy in all accidents, changes in those that hurt, and the best of them in all.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 
 use lbsim_import::proxy::edit::Configured;
 use sim_core::base::time::SECOND;
@@ -14,6 +15,7 @@ use super::fewest::{Fewest, Unknown};
 use super::fleet::Fleet;
 use super::judge::{Mark, Objective, Row, failed, figures, p99_ms, share};
 use super::reserve::{Curve, Reserve};
+use super::safety::Hazard;
 use crate::output::Failure;
 use crate::output::number::counted;
 
@@ -48,6 +50,8 @@ pub struct Drill {
     pub help: Vec<Help>,
     /// All changes that were tried alone.
     pub tried: Vec<Change>,
+    /// Why other changes were not tried, each reason once.
+    pub hazards: BTreeSet<Hazard>,
     /// The fewest servers, with the best change if there is one.
     pub fewest: Option<Result<Fewest, Unknown>>,
     pub reserves: Vec<Reserve>,
@@ -107,7 +111,9 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
     let mut drill = Drill { objective, rows, ..Drill::default() };
     let hurt = drill.broken(0);
     if !hurt.is_empty() {
-        let candidates = search.candidates();
+        let mut candidates = search.candidates();
+        drill.hazards = candidates.iter().filter_map(|change| change.hazard).collect();
+        candidates.retain(|change| change.hazard.is_none());
         // Who stops the drill now knows that much.
         let line = |row: &usize| {
             let Row { accident, points } = &drill.rows[*row];

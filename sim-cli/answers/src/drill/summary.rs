@@ -1,9 +1,9 @@
 //! What a drill says first: the worst accident and the line that helps, how much traffic the fleet carries, and how few servers do.
 
-use lbsim_import::proxy::edit::{Advice, Configured, Edit, OWN};
+use lbsim_import::proxy::edit::{Advice, Configured, Edit};
 use sim_core::report::Point;
 
-use super::changes::{Change, are_pods};
+use super::changes::{Change, Line, Placeholder, are_pods};
 use super::fewest::{Fewest, Found, Unknown};
 use super::fleet::Fleet;
 use super::judge::{MEAN, Row, failed, figures, ms, p99, share};
@@ -51,7 +51,9 @@ pub struct Step {
 impl Step {
     pub fn text(&self, indent: &str) -> String {
         let lines = self.lines.iter().map(|line| format!("{indent}  {line}\n"));
-        format!("{indent}{}\n{}", self.what, lines.collect::<String>())
+        let what = wrapped(&self.what);
+        let what = what.lines().map(|line| format!("{indent}{line}\n"));
+        what.chain(lines).collect()
     }
 }
 
@@ -92,7 +94,7 @@ pub fn accident(drill: &Drill) -> String {
 }
 
 /// Lines end between words, but not between backticks or before a unit.
-fn wrapped(text: &str) -> String {
+pub(super) fn wrapped(text: &str) -> String {
     let (mut lines, mut line, mut piece) = (String::new(), String::new(), String::new());
     let mut words = text.split(' ').peekable();
     while let Some(word) = words.next() {
@@ -193,8 +195,14 @@ fn two_digits(number: f64) -> f64 {
     (number / step).round() * step
 }
 
-/// What a change makes of the user's file.
+/// The finished edits that apply a change to the user's file.
+///
+/// Returns `None` if there is no file, if the file has no place for the change, or if the change
+/// needs a value that only the user knows.
 pub fn edits(file: Option<&Configured>, change: &Change) -> Option<Vec<Edit>> {
+    if change.lines.iter().any(|line| line.placeholders().next().is_some()) {
+        return None;
+    }
     let lines = change.lines.iter();
     let advice = lines.map(|line| Advice { text: &line.text, spot: &line.spot, path: &line.path });
     file?.edits(&advice.collect::<Vec<_>>()).filter(|edits| !edits.is_empty())
@@ -203,18 +211,13 @@ pub fn edits(file: Option<&Configured>, change: &Change) -> Option<Vec<Edit>> {
 /// What to write where: the finished lines of the file, or else the lines and their places.
 pub fn steps(file: Option<&Configured>, change: &Change) -> Vec<Step> {
     let Some((file, edits)) = file.zip(edits(file, change)) else {
-        let step = |(place, lines): (&str, Vec<&str>)| {
-            // A check that asks at another place takes all servers out.
-            let has = |key: &&str| lines.iter().any(|line| line.contains(&format!("{key}: ")));
-            let own: Vec<&str> = OWN.into_iter().filter(has).collect();
-            let own = if own.is_empty() {
-                String::new()
-            } else {
-                format!(", with your own {}", own.join(" and "))
-            };
+        let step = |lines: &[Line]| {
+            let placeholders = lines.iter().flat_map(Line::placeholders);
+            let questions: String =
+                placeholders.flat_map(|each| [". ".into(), question(each)]).collect();
             Step {
-                what: format!("Write {place}{own}:"),
-                lines: lines.into_iter().map(str::to_owned).collect(),
+                what: format!("Write {}{questions}:", lines[0].place),
+                lines: lines.iter().map(|line| line.text.clone()).collect(),
             }
         };
         return change.places().map(step).collect();
@@ -234,6 +237,19 @@ pub fn steps(file: Option<&Configured>, change: &Change) -> Vec<Step> {
         Step { what, lines: text.lines().map(str::to_owned).collect() }
     };
     edits.chunk_by(|one, next| is_server(one) && is_server(next)).map(step).collect()
+}
+
+/// Tells the user what to put in the place of a placeholder.
+fn question(placeholder: Placeholder) -> String {
+    let token = placeholder.token();
+    match placeholder {
+        Placeholder::HealthCheckPath => format!(
+            "Replace `{token}` with a path that returns 200; a wrong path marks every server down"
+        ),
+        Placeholder::ContainerPort => format!(
+            "Replace `{token}` with the port that the container listens on; a wrong port fails every pod"
+        ),
+    }
 }
 
 /// The row of [`RELOADS`] for the best line.
@@ -299,10 +315,7 @@ pub fn servers(drill: &Drill) -> Option<String> {
     if drill.help.is_empty() || found.is_err() {
         return fewest(found).map(|text| capital(&text) + ".");
     }
-    let broken = drill.broken(0);
-    let has_costs = drill.broken(1).iter().any(|row| !broken.contains(row));
-    let costs = if has_costs { " and its costs," } else { "" };
-    Some(format!("With that change{costs} {}.", fewest(found)?))
+    Some(format!("With that change {}.", fewest(found)?))
 }
 
 /// `34 of your 40 servers survive all that 40 survive today`; `None`: it is said elsewhere why nobody knows.

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use comfy_table::{LineStyle, Table, TableStyle};
 use sim_core::base::time::seconds;
 use sim_core::config::{FRONT, FaultKind, PolicyConfig, Scenario};
+use sim_core::document::units::format_duration;
 use sim_core::report::Point;
 
 use super::against::Difference;
@@ -14,6 +15,7 @@ use super::changes::Change;
 use super::fewest::{Fewest, Found, Unknown};
 use super::judge::{self, Mark, Objective, Row, failed, share};
 use super::reserve::{Amount, Curve, Reserve};
+use super::safety::{Hazard, Risk};
 use super::search::{self, Drill, Help};
 use super::summary::{self, Step};
 use crate::answer::layers;
@@ -46,6 +48,7 @@ pub fn text(drill: &Drill) -> String {
     for paragraph in [
         lines(drill),
         others(drill),
+        not_recommended(drill),
         causes(drill),
         forgotten(drill),
         reserves(drill),
@@ -145,13 +148,62 @@ pub fn verdict(drill: &Drill) -> String {
             format!(", but makes {} worse ({})", rows.len(), worse.join("; "))
         }
     };
-    let careful = best.change.careful();
     let more = (2..).zip(&drill.help[1..]).find(|(_, other)| other.cured.len() > best.cured.len());
     let more = more.map_or_else(String::new, |(policy, other)| {
-        let risk = other.change.repeats().map_or_else(String::new, |risk| format!(", but {risk}"));
-        format!(" {} cures {}{risk}.", letter(policy), other.cured.len())
+        let risks = if other.change.risks.is_empty() { "" } else { ", with risks of its own" };
+        format!(" {} cures {}{risks}.", letter(policy), other.cured.len())
     });
-    format!("This change (A) {helps}{costs}.{careful}{more}")
+    format!("This change (A) {helps}{costs}.{}{more}", risks(&best.change))
+}
+
+/// Describes a side effect of a change in complete sentences.
+pub fn risk(risk: &Risk) -> String {
+    match risk {
+        Risk::Retries { guard, attempts, measured_load } => {
+            let measured = measured_load.as_ref().map(|load| format!(" ({load})"));
+            format!(
+                "{guard} The simulation retries every request, so expect more errors than shown \
+                 if some of yours are not retried. During an outage, retries multiply the load on \
+                 the servers by up to {attempts} times{}.",
+                measured.unwrap_or_default()
+            )
+        }
+        Risk::CheckTimeout { timeout_ns } => format!(
+            "A health check that takes longer than {} counts as failed. Confirm that yours is \
+             faster under peak load, or every server will be marked down.",
+            format_duration(*timeout_ns)
+        ),
+    }
+}
+
+/// All side effects of a change, each preceded by a space so that they can follow a sentence.
+pub fn risks(change: &Change) -> String {
+    change.risks.iter().flat_map(|each| [" ".to_owned(), risk(each)]).collect()
+}
+
+/// Says which changes a hazard rules out, and why.
+pub const fn hazard(hazard: Hazard) -> &'static str {
+    match hazard {
+        Hazard::NotHttp => {
+            "Directives that need HTTP were not tried. The backend is not known to use HTTP."
+        }
+        Hazard::UnguardedRetries => {
+            "Retries after an error response or a timeout were not tried. This proxy's retry \
+             setting cannot exclude non-idempotent requests, so a POST could run twice."
+        }
+        Hazard::MassEjection => {
+            "Retries after an error response and shorter timeouts were not tried. Your passive \
+             health checks can eject most servers, so one client that calls a failing URL can take \
+             the site down. These changes would make that easier."
+        }
+    }
+}
+
+/// The section that lists the changes that safety rules exclude. Empty if there are none.
+pub fn not_recommended(drill: &Drill) -> String {
+    let paragraphs = drill.hazards.iter().map(|each| summary::wrapped(hazard(*each)));
+    let paragraphs: String = paragraphs.collect();
+    titled("not recommended", paragraphs.lines().map(|line| format!("  {line}\n")))
 }
 
 /// That the answer rests on guesses, if so, and what is to be found out.
@@ -247,7 +299,7 @@ pub fn effects(drill: &Drill, policy: usize) -> Vec<(&'static str, String)> {
         ("cures", names(drill, cured)),
         ("eases", changed(eased, -1.0)),
         ("costs", changed(costs, 1.0)),
-        ("careful", change.repeats().unwrap_or_default()),
+        ("risks", risks(change).trim_start().to_owned()),
     ];
     effects.into_iter().filter(|(_, text)| !text.is_empty()).collect()
 }
@@ -272,7 +324,10 @@ fn titled(title: &str, lines: impl Iterator<Item = String>) -> String {
 fn lines(drill: &Drill) -> String {
     let line = |(policy, Help { change, .. }): (usize, &Help)| {
         let effects = effects(drill, policy).into_iter();
-        let effects = effects.map(|(what, text)| format!("     {what}: {text}\n"));
+        let effects = effects.map(|(what, text)| {
+            let text = summary::wrapped(&format!("{what}: {text}"));
+            format!("     {}\n", text.trim_end().replace('\n', "\n       "))
+        });
         pasted(policy, &summary::steps(drill.file.as_ref(), change)) + &effects.collect::<String>()
     };
     titled("the lines", (1..).zip(&drill.help).map(line))

@@ -173,7 +173,7 @@ function showVerdict({ name, title, outcome, steps = [], reload, films = [], sid
     $('#steps-to-do').replaceChildren(...steps.flatMap(({ what, lines }) => [
       make('p', {}, ...coded(what)),
       make('div', {}, make('pre', {}, make('code', {}, ...words(unindented(lines)))),
-        make('button', { className: 'plain', onclick: () => copy(lines.join('\n'), 'The line is copied.') }, 'Copy')),
+        make('button', { className: 'plain', onclick: () => copy(lines.join('\n'), 'Copied.') }, 'Copy')),
     ]));
   }
   $('#reload').replaceChildren(...coded((isLinked && steps.length ? 'This advice came with the link. ' : '') + (reload ?? '')));

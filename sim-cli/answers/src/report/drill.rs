@@ -61,7 +61,7 @@ fn lead(drill: &Drill) -> String {
             0 => "none".to_owned(),
             costs => counted(costs as u64, "other"),
         };
-        let (eased, careful) = (best.eased.len(), best.change.careful());
+        let (eased, careful) = (best.eased.len(), text::risks(&best.change));
         let eased = if eased > 0 { format!(", eases {eased}") } else { String::new() };
         format!(
             "Of the {hurting} that your customers would notice, one change of the configuration prevents {cured}{eased}, and it makes {costs} worse.{careful}"
@@ -120,7 +120,7 @@ fn lines(drill: &Drill) -> String {
     let line = |(policy, help): (usize, &Help)| {
         let effects = text::effects(drill, policy).into_iter();
         let effects =
-            effects.map(|(what, text)| format!("<dt>{what}</dt><dd>{}</dd>", escape(&text)));
+            effects.map(|(what, text)| format!("<dt>{what}</dt><dd>{}</dd>", code(&text)));
         let places = summary::steps(drill.file.as_ref(), &help.change).into_iter().map(|step| {
             format!("<p>{}</p>\n<pre>{}</pre>\n", code(&step.what), escape(&step.lines.join("\n")))
         });
@@ -177,10 +177,16 @@ fn notes(drill: &Drill) -> String {
             code(text.trim_end())
         ))
     };
-    [text::causes(drill), text::reserves(drill), text::servers(drill), text::guesses(drill, false)]
-        .into_iter()
-        .filter_map(section)
-        .collect()
+    [
+        text::not_recommended(drill),
+        text::causes(drill),
+        text::reserves(drill),
+        text::servers(drill),
+        text::guesses(drill, false),
+    ]
+    .into_iter()
+    .filter_map(section)
+    .collect()
 }
 
 /// The accidents that hurt, today beside the best change, as long as there is room.

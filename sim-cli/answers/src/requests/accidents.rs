@@ -43,7 +43,7 @@ fn careful(Help { change, costs, .. }: &Help) -> String {
         0 => String::new(),
         costs => format!("It makes {} worse.", counted(costs as u64, "other accident")),
     };
-    (worse + &change.careful()).trim_start().to_owned()
+    (worse + &text::risks(change)).trim_start().to_owned()
 }
 
 impl Drilled<'_> {
@@ -131,7 +131,9 @@ impl Drilled<'_> {
             });
             let with = with.unwrap_or_default();
             // No table has letters here.
-            (known >= Known::Line).then(|| with + &text::verdict(drill).replace(" (A)", ""))
+            let verdict = text::verdict(drill).replace(" (A)", "");
+            let hazards = drill.hazards.iter().flat_map(|hazard| [" ", text::hazard(*hazard)]);
+            (known >= Known::Line).then(|| with + &verdict + &hazards.collect::<String>())
         };
         let figures = points[..=drill.help.len()].iter().map(|point| {
             let mark = drill.objective.mark(point);

@@ -83,6 +83,37 @@ fn rows(section: &str) -> impl Iterator<Item = Row> {
     })
 }
 
+/// The section of `directives.txt` for a system. Meshes use the objects of Kubernetes.
+fn section(system: &str) -> &str {
+    if matches!(system, "istio" | "linkerd") { "kubernetes" } else { system }
+}
+
+/// The name of the directive that a line of a configuration starts with, if `directives.txt` has
+/// that name. `words` are the words of the line. The result never includes an argument.
+pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Option<String> {
+    /// HAProxy keywords whose second word is part of the name, as in `option httplog`.
+    const GROUPS: [&str; 4] = ["option", "timeout", "http-request", "no"];
+    let sections =
+        std::iter::once(section(system)).chain(is_behind_ingress.then_some("kubernetes"));
+    let names: Vec<&str> =
+        sections.flat_map(rows).flat_map(|row| row.directive.split([' ', '.'])).collect();
+    // A name such as `log*` also matches the first letters of a secret that is alone on its line.
+    let has_arguments = words.iter().skip(1).any(|word| !word.is_empty());
+    let is_known = |word: &str| {
+        let is_name = word.chars().all(|c| c.is_ascii_alphabetic() || "_-".contains(c));
+        let matches =
+            |name: &&str| rest(word, name) == Some("") && (has_arguments || !name.ends_with('*'));
+        is_name && names.iter().any(matches)
+    };
+    match *words {
+        [group, name, ..] if system == "haproxy" && GROUPS.contains(&group) && is_known(name) => {
+            Some(format!("{group} {name}"))
+        }
+        [name, ..] if is_known(name) => Some(name.to_owned()),
+        _ => None,
+    }
+}
+
 impl Row {
     fn has_keys(&self) -> bool {
         self.effects.contains(" = ")
@@ -110,10 +141,7 @@ impl Row {
 
 impl Directives {
     pub fn of(system: &'static str, usual: Table) -> Self {
-        // Meshes have the objects of Kubernetes, and some more.
-        let is_mesh = matches!(system, "istio" | "linkerd");
-        let section = if is_mesh { "kubernetes" } else { system };
-        Self { rows: rows(section).collect(), system, usual }
+        Self { rows: rows(section(system)).collect(), system, usual }
     }
 
     /// For servers of which another program says more.

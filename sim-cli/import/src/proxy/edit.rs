@@ -4,17 +4,13 @@ use std::ops::Range;
 
 use sim_core::base::arrange::Arrange;
 
+use super::directives::known_name;
 use super::yaml::{self, Node};
 use super::{Fleet, chosen, read, rest};
 use crate::usable_name;
 
 /// Of NGINX: an `upstream` has one of them.
 const METHODS: [&str; 5] = ["least_conn", "random", "hash", "ip_hash", "least_time"];
-/// Advice has some value for these keys, and the user's file has the right one.
-pub const OWN: [&str; 2] = ["path", "port"];
-/// A probe, a hook or a health check has one of them.
-const HANDLERS: &str =
-    "exec sleep httpGet tcpSocket grpc http_health_check tcp_health_check grpc_health_check";
 
 /// A configuration, and the fleet in it that a scenario is about.
 #[derive(Clone, Debug)]
@@ -49,17 +45,29 @@ impl Configured {
         Some(Self { name, lines: text.lines().map(str::to_owned).collect(), fleet })
     }
 
-    /// The lines that `other` lacks, with their numbers, without comments.
-    pub fn lines_not_in(&self, other: &Self) -> Vec<(usize, &str)> {
+    /// The numbers of the lines that `other` does not have, counted from 1. Comments and blank
+    /// lines are skipped. The text stays private because it may hold a secret.
+    pub fn lines_not_in(&self, other: &Self) -> Vec<usize> {
         let mut others: Vec<&str> = other.lines.iter().map(|line| line.trim()).collect();
-        let is_new = |(_, line): &(usize, &str)| match others.iter().position(|own| own == line) {
-            Some(place) => {
-                others.remove(place);
-                false
+        let is_new = |number: &usize| {
+            let line = self.line(*number).trim();
+            if let Some(position) = others.iter().position(|other| *other == line) {
+                others.remove(position);
+                return false;
             }
-            None => !line.is_empty() && !line.starts_with('#'),
+            !line.is_empty() && !line.starts_with('#')
         };
-        (1..).zip(self.lines.iter().map(|line| line.trim())).filter(is_new).collect()
+        (1..=self.lines.len()).filter(is_new).collect()
+    }
+
+    /// The name of the directive on a line, counted from 1, without any of its arguments.
+    ///
+    /// Returns `None` unless the line starts with a name that lbsim knows for this proxy. Any other
+    /// word could be a secret: a line of a private key, a key of an NGINX `map`, or a list item.
+    pub fn directive_name(&self, number: usize) -> Option<String> {
+        let line = self.code(number).trim_start_matches(['-', ' ']);
+        let words: Vec<&str> = line.split([' ', '\t', ':', ';']).collect();
+        known_name(self.fleet.system, self.fleet.is_behind_ingress(), &words)
     }
 
     /// Whether the fleet has the same settings without a line, counted from 1.
@@ -156,6 +164,8 @@ impl Configured {
             ["no", kind, name, ..] | [kind @ ("option" | "timeout"), name, ..] => {
                 format!("{kind} {name}")
             }
+            // Rules add up. Replacing one could remove an access check.
+            ["http-request", ..] => words.join(" "),
             _ => words[0].to_owned(),
         };
         let is_same = |at: &usize| name(self.words(*at)) == name(text.split(' ').collect());
@@ -249,7 +259,6 @@ impl Configured {
     fn of_reverse_proxy(&self, text: &str) -> Option<Edit> {
         let head = self.fleet.line;
         match self.find(&[text.split(' ').next()?]) {
-            Some(at) if text.starts_with("health_uri ") => Some(self.replace(at, self.code(at))),
             Some(at) => (!self.code(at).ends_with('{')).then(|| self.replace(at, text)),
             None if self.code(head).ends_with('{') => Some(self.before(head + 1, text)),
             None => Some(Edit { lines: head..head, text: format!("\t{text}") }),
@@ -334,27 +343,10 @@ fn merged(old: Node<'_>, new: Node<'_>) -> String {
     if old.entries("").next().is_none() || !new.text().is_empty() {
         return new.flow(&[]);
     }
-    let is_handler = |key: &str| HANDLERS.split(' ').any(|own| is_same(key, own));
-    let has_handler = new.entries("").any(|(key, _)| is_handler(key));
-    let kept = old.entries("").filter_map(|(key, value)| {
-        let value = match new.entries("").find(|(own, _)| is_same(own, key)) {
-            Some((_, new)) if !OWN.contains(&key) => merged(value, new),
-            None if has_handler && is_handler(key) => return None,
-            _ => value.flow(&[]),
-        };
-        Some((key, value))
+    let kept = old.entries("").map(|(key, value)| {
+        let replacement = new.entries("").find(|(other, _)| is_same(other, key));
+        (key, replacement.map_or_else(|| value.flow(&[]), |(_, new)| merged(value, new)))
     });
     let added = new.entries("").filter(|(key, _)| old.entries("").all(|own| !is_same(own.0, key)));
-    // A new handler asks where the old one did.
-    let mut handlers = old.entries("").filter(|(key, _)| is_handler(key));
-    let port = handlers.find_map(|(_, own)| own.get("port"));
-    let added = added.map(|(key, value)| match port.filter(|_| is_handler(key)) {
-        Some(port) => {
-            let own =
-                |(key, value)| (key, Node::flow(if key == "port" { port } else { value }, &[]));
-            (key, yaml::table(value.entries("").map(own)))
-        }
-        None => (key, value.flow(&[])),
-    });
-    yaml::table(kept.chain(added))
+    yaml::table(kept.chain(added.map(|(key, value)| (key, value.flow(&[])))))
 }

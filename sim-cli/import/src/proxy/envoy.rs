@@ -3,7 +3,7 @@
 use sim_core::base::arrange::Arrange;
 
 use super::yaml::{self, Node};
-use super::{Directive, Fleet, Server, rest};
+use super::{Directive, Fleet, NotHttp, Server, rest};
 
 const THRESHOLDS: &str = "cluster.circuit_breakers.thresholds";
 
@@ -48,8 +48,31 @@ fn of_clusters(documents: &[Node<'_>]) -> Vec<Fleet> {
             }
         });
     let of_listeners: Vec<Directive> = of_listeners.collect();
-    let fleet = |cluster| fleet(cluster, &routes, &assignments, of_listeners.clone());
+    let filter_chains = with(&["filters"]);
+    let fleet = |cluster: Node<'_>| {
+        let is_other = is_behind_network_filter(cluster.text_of("name"), &filter_chains);
+        let not_http = is_other.then_some(NotHttp::OtherProtocol);
+        Fleet { not_http, ..fleet(cluster, &routes, &assignments, of_listeners.clone()) }
+    };
     clusters.into_iter().map(fleet).collect()
+}
+
+/// Whether a network filter other than the HTTP connection manager, such as `tcp_proxy` or
+/// `redis_proxy`, sends traffic to `cluster`.
+fn is_behind_network_filter(cluster: &str, filter_chains: &[Node<'_>]) -> bool {
+    let is_http = |filter: &Node<'_>| {
+        !filter.with(&["http_filters"]).is_empty()
+            || filter.text_of("typed_config.@type").ends_with("HttpConnectionManager")
+    };
+    let names_cluster = |filter: Node<'_>| {
+        filter.told("filter").iter().any(|Directive { text, .. }| {
+            text.split_once(' ').is_some_and(|(key, value)| {
+                value == cluster && (key.ends_with(".cluster") || key.ends_with(".clusters.name"))
+            })
+        })
+    };
+    let filters = filter_chains.iter().flat_map(|chain| chain.items("filters"));
+    filters.filter(|filter| !is_http(filter)).any(names_cluster)
 }
 
 fn leads_to(route: Node<'_>, cluster: &str) -> bool {
@@ -115,7 +138,7 @@ fn fleet(
         directives,
         beside,
         servers: servers.collect(),
-        front: None,
+        ..Fleet::default()
     }
 }
 

@@ -139,6 +139,10 @@ impl Fleet {
 
         let mut settings: Table = GUESSED.parse().expect("TOML");
         settings.insert("name".to_owned(), usable_name(name).into());
+        if let Some(reason) = self.not_http {
+            settings.insert("protocol".to_owned(), "other".into());
+            open.push(format!("line {line}: {}", reason.warning()));
+        }
         let mut holding = of_servers(&servers, &of_fleet);
         settings.insert("servers".to_owned(), groups(&servers, &holding).into());
         // An autoscaler adds servers before they are busier than that.

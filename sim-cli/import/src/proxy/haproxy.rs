@@ -1,7 +1,7 @@
 //! HAProxy: sections of lines, each a keyword and its words.
 
 use super::statements::{Statement, statements};
-use super::{Directive, Fleet, Server, rest};
+use super::{Directive, Fleet, NotHttp, Server, rest};
 
 /// haproxy src/cfgparse.c
 const SECTIONS: &str = "global defaults frontend backend listen userlist peers resolvers cache \
@@ -36,7 +36,17 @@ fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
         }
     }
     let fleets = sections.iter().filter(|fleet| matches!(&*fleet.kind, "backend" | "listen"));
-    fleets.map(|fleet| on_ring(with_frontends(fleet.clone(), &sections))).collect()
+    let fleets = fleets.map(|fleet| on_ring(with_frontends(fleet.clone(), &sections)));
+    fleets.map(|fleet| Fleet { not_http: not_http(&fleet), ..fleet }).collect()
+}
+
+/// Source: HAProxy configuration.txt, `mode`. The default is `tcp`.
+fn not_http(backend: &Fleet) -> Option<NotHttp> {
+    match backend.says("mode") {
+        Some("http") => None,
+        Some(_) => Some(NotHttp::OtherProtocol),
+        None => Some(NotHttp::NoHttpMode),
+    }
 }
 
 /// Of the sections that send requests to a backend only `maxconn` counts, and only if the process may have more.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::yaml::{self, Node};
-use super::{Directive, Fleet, Server, ingress, rest};
+use super::{Directive, Fleet, NotHttp, Server, ingress, rest};
 use crate::usable_name;
 
 /// What files say of a mesh, which then balances in place of a Service.
@@ -239,12 +239,44 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
     let servers = zones.into_iter().map(server).collect();
     let [kind, name] = ["kind", "metadata.name"].map(|key| workload.text_of(key).to_owned());
     let line = workload.line();
-    let mut fleet = Fleet { system, kind, name, line, directives, beside, servers, front: None };
+    let is_http = main.is_some_and(serves_http) || objects().any(|(node, _)| routes_http(*node));
+    let not_http = (!is_http).then_some(NotHttp::NoEvidence);
+    let mut fleet =
+        Fleet { system, kind, name, line, directives, beside, servers, not_http, front: None };
     if system == "kubernetes" {
         let all: Vec<Node<'_>> = others.iter().map(|(node, _)| *node).collect();
         objects().any(|(node, _)| fleet.put_behind_ingress(*node, &all));
     }
     fleet
+}
+
+/// Whether a port of a container or a Service declares HTTP: by `appProtocol`, or by a name such
+/// as `http-web`. Source: istio.io, "Protocol Selection".
+fn is_http_port(port: Node<'_>) -> bool {
+    let declared = port.get("app_protocol").or(port.get("name")).map_or("", Node::text);
+    matches!(declared.split('-').next(), Some("http" | "http2" | "https"))
+}
+
+/// Whether a container has an HTTP port or an HTTP readiness probe.
+fn serves_http(container: Node<'_>) -> bool {
+    container.get("readiness_probe.http_get").is_some()
+        || container.items("ports").any(is_http_port)
+}
+
+/// Whether an object sends HTTP requests to the pods that it refers to.
+fn routes_http(object: Node<'_>) -> bool {
+    match object.text_of("kind") {
+        "Ingress" => {
+            let mut annotations = object.entries("metadata.annotations");
+            annotations.all(|(key, value)| {
+                !key.ends_with("/backend-protocol") || value.text().starts_with("HTTP")
+            })
+        }
+        "HTTPRoute" => true,
+        "VirtualService" => object.get("spec.http").is_some(),
+        "Service" => object.items("spec.ports").any(is_http_port),
+        _ => false,
+    }
 }
 
 /// What probes and hooks mean: a pod serves on as long as its `preStop` hook sleeps, and only probes over HTTP wait like requests.

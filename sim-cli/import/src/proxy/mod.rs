@@ -52,8 +52,41 @@ pub struct Fleet {
     /// What the file says of these servers in other places, such as a second route. It does not count, and is named.
     beside: Vec<Directive>,
     pub servers: Vec<Server>,
+    /// Why HTTP directives may not apply to these servers. `None` if the proxy forwards HTTP.
+    not_http: Option<NotHttp>,
     /// Proxies that forward to these load balancers, or are these themselves.
     front: Option<Box<Self>>,
+}
+
+/// The reason why a backend is not treated as an HTTP backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NotHttp {
+    /// HAProxy uses `mode tcp` unless the file says `mode http`.
+    NoHttpMode,
+    /// The file selects another protocol, such as TCP, FastCGI or gRPC.
+    OtherProtocol,
+    /// Kubernetes manifests that have no HTTP probe, port or route for the pods.
+    NoEvidence,
+}
+
+impl NotHttp {
+    /// The warning that the import prints.
+    const fn warning(self) -> &'static str {
+        match self {
+            Self::NoHttpMode => {
+                "the backend has no `mode http`, so HAProxy forwards TCP and no HTTP directive is \
+                 recommended. If another file sets the mode, set `protocol=http`"
+            }
+            Self::OtherProtocol => {
+                "the proxy does not forward plain HTTP to these servers, so no HTTP directive is \
+                 recommended"
+            }
+            Self::NoEvidence => {
+                "no probe, port or route shows that the pods speak HTTP, so no HTTP setting is \
+                 recommended. If they do, set `protocol=http`"
+            }
+        }
+    }
 }
 
 /// The fleets of a text; `None` if it has another syntax.

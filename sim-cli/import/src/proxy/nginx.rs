@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sim_core::base::arrange::Arrange;
 
 use super::statements::{Statement, statements};
-use super::{Directive, Fleet, Server, host};
+use super::{Directive, Fleet, NotHttp, Server, host};
 
 /// Blocks within blocks. Real files have 5 or so.
 const DEPTH_MAX: usize = 50;
@@ -96,8 +96,14 @@ fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
         // Others say which requests it is for.
         let names = names.filter(|name| !name.starts_with(['/', '*', '@']));
         let server = |name: &String| Server { name: name.clone(), count: 1, ..Server::default() };
+        let is_other_transport = |inner: &Block| match &inner.words[..] {
+            [name, transport, ..] => name == "transport" && transport != "http",
+            _ => false,
+        };
+        let is_other = block.inner.iter().any(is_other_transport);
         vec![Fleet {
             system: "caddy",
+            not_http: is_other.then_some(NotHttp::OtherProtocol),
             kind: "reverse_proxy".to_owned(),
             name: "caddy".to_owned(),
             line: block.line,
@@ -193,6 +199,7 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
     all.arrange_by_key(|(is_root, _)| !is_root);
     let mut all = all.into_iter().map(|(_, around)| around);
     let around = all.next().unwrap_or_default();
+    let is_http = is_http(file, &name);
     let is_other = |other: &&Block| !around.iter().any(|own| own.words == other.words);
     let beside = all.flatten().filter(is_other).flat_map(directives).collect();
     let valid: BTreeMap<&str, &Block> = around
@@ -215,8 +222,25 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
         directives: valid.into_values().flat_map(directives).chain(limit).collect(),
         beside,
         servers: servers.into_iter().map(server).collect(),
+        not_http: (!is_http).then_some(NotHttp::OtherProtocol),
         front: None,
     }
+}
+
+/// Whether every statement that passes requests to `upstream` is the `proxy_pass` of the HTTP
+/// module. The `proxy_pass` of the stream module takes an address without a scheme, and
+/// `fastcgi_pass`, `grpc_pass` and the like ignore the `proxy_*` directives.
+fn is_http(blocks: &[Block], upstream: &str) -> bool {
+    blocks.iter().all(|block| match &block.words[..] {
+        [name, url, ..] if target(block) == Some(upstream) => {
+            name == "proxy_pass" && url.contains("://")
+        }
+        [name] if name == "stream" => {
+            !block.inner.iter().any(|inner| inner.words == ["upstream", upstream])
+                && is_http(&block.inner, upstream)
+        }
+        _ => is_http(&block.inner, upstream),
+    })
 }
 
 /// `worker_connections` is for each worker: it counts where each of them is a load balancer.

@@ -13,7 +13,7 @@ use saphyr::{LoadableYamlNode, Yaml};
 use sim_core::config::Scenario;
 use toml::Table;
 
-use super::{CHANGES, Change, changes};
+use super::{CHANGES, Change, Condition, Placeholder, entries};
 use crate::drill::fleet::Fleet;
 use crate::drill::judge::Objective;
 use crate::drill::search::{Search, Simulate};
@@ -36,9 +36,14 @@ const JUDGES: [(&str, &str); 5] = [
 /// A tenth of a second each.
 const TRIES: usize = 300;
 
-/// Those of a system, and each two that a drill may join.
+/// The changes of a system, and every pair that a drill may combine.
+///
+/// Changes that only tune an existing health check are incomplete without it. The change that adds
+/// such a check has the same keys.
 fn joined(system: &str) -> Vec<Change> {
-    let own = changes(system, 6, true);
+    let entries = entries(system, 6).into_iter();
+    let complete = entries.filter(|entry| !entry.needs.contains(&Condition::Checks));
+    let own: Vec<Change> = complete.map(|entry| entry.change).collect();
     let pairs = own
         .iter()
         .zip(1..)
@@ -47,12 +52,11 @@ fn joined(system: &str) -> Vec<Change> {
 }
 
 /// The file of a system with all these changes.
-fn filled(system: &str, template: &str, changes: &[Change]) -> String {
+fn filled(template: &str, changes: &[Change]) -> String {
     let spot = |line: &str, change: &Change| {
-        let place = line.rsplit_once("# ").and_then(|(_, place)| CHANGES[system].get(place));
-        let place = place.and_then(|place| place["where"].as_str());
+        let spot = line.rsplit_once("# ").map(|(_, spot)| spot);
         let indent = &line[..line.len() - line.trim_start().len()];
-        let lines = change.lines.iter().filter(|line| Some(&*line.place) == place);
+        let lines = change.lines.iter().filter(|line| Some(&*line.spot) == spot);
         let lines = lines.map(|line| format!("{indent}{}\n", line.text));
         let lines: String = lines.collect();
         if lines.is_empty() { format!("{line}\n") } else { lines }
@@ -117,7 +121,7 @@ fn refused(system: &str, command: &str, changes: &[Change]) -> Vec<String> {
     for (place, _) in CHANGES[system].as_table().expect("places") {
         assert!(template.contains(&format!("# {place}\n")), "{file} has no line `# {place}`");
     }
-    fs::write(folder.path().join(file), filled(system, &template, changes)).expect(file);
+    fs::write(folder.path().join(file), filled(&template, changes)).expect(file);
     match (problem(command, folder.path(), changes.len()), changes) {
         (None, _) => Vec::new(),
         (Some(problem), [change]) => vec![format!("{}: {problem}", change.line)],
@@ -136,11 +140,58 @@ fn proxies_accept_all_changes() {
     }
     scope(|scope| {
         let judges = JUDGES.map(|(system, command)| {
-            scope.spawn(move || refused(system, command, &joined(system)))
+            let mut changes = joined(system);
+            for line in changes.iter_mut().flat_map(|change| &mut change.lines) {
+                line.text = line.text.replace(Placeholder::HealthCheckPath.token(), "/up");
+            }
+            scope.spawn(move || refused(system, command, &changes))
         });
         let refused = judges.map(|judge| judge.join().expect("judged")).concat();
         assert!(refused.is_empty(), "{}", refused.join("\n"));
     });
+}
+
+/// A health check that is pasted with its placeholder must not reach production.
+#[test]
+fn proxies_reject_placeholders() {
+    if std::env::var_os("LBSIM_PROXIES").is_none() {
+        return;
+    }
+    for (system, command) in JUDGES {
+        let changes = entries(system, 6).into_iter().map(|entry| entry.change);
+        for change in changes.filter(has_placeholder) {
+            let refusals = refused(system, command, std::slice::from_ref(&change));
+            assert_eq!(refusals.len(), 1, "{system} accepts {}", change.line);
+        }
+    }
+}
+
+pub fn has_placeholder(change: &Change) -> bool {
+    change.lines.iter().any(|line| line.placeholders().next().is_some())
+}
+
+#[test]
+fn combined_changes_share_equal_settings_and_conflict_on_different_ones() {
+    let change = |text: &str| {
+        let mut all = entries("nginx", 6).into_iter().map(|entry| entry.change);
+        all.find(|change| change.line.starts_with(text)).expect(text)
+    };
+    let with_max_fails = |text: &str| change(text).and(&change("max_fails=0")).expect(text);
+    let both = with_max_fails("least_conn").and(&with_max_fails("proxy_connect_timeout"));
+    let name = both.map(|both| both.line);
+    assert_eq!(name.as_deref(), Some("least_conn;  +  max_fails=0  +  proxy_connect_timeout 1s;"));
+    assert_eq!(change("least_conn").and(&change("random two")), None);
+    assert_eq!(with_max_fails("least_conn").and(&change("max_fails=0")), None);
+}
+
+#[test]
+fn companions_are_changes_of_the_same_system() {
+    for system in CHANGES.keys() {
+        let entries = entries(system, 6);
+        for name in entries.iter().flat_map(|entry| &entry.with) {
+            assert!(entries.iter().any(|entry| entry.change.line == *name), "{system}: {name}");
+        }
+    }
 }
 
 /// Lines that the drill tries for a fleet, and its accidents.
@@ -190,8 +241,6 @@ fn a_real_router_meets_a_hot_key_and_the_loss_of_a_decoder() {
     for name in ["one key gets four in ten requests", "a decode server hangs"] {
         assert!(accidents.iter().any(|own| own == name), "{name}: {accidents:#?}");
     }
-    let lines = tried(&fleet.replace("\"sglang\"", "\"vllm\"").replace("sglang.", "vllm."));
-    assert!(lines.iter().any(|line| line.contains("path: /health, port: 8000")), "{lines:#?}");
 }
 
 /// Goal: the settings of each line are possible under its system, and only those of today's policy change nothing.
@@ -211,12 +260,20 @@ fn lines_are_tried_where_they_change_anything() {
             "ingress_nginx" => ("nginx", "pre_stop = '0s', "),
             system => (system, ""),
         };
-        let tried = [&plain, &zones].map(|fleet| {
-            let fleet = fleet.replace("capacity", &format!("{hook}capacity"));
-            tried(&format!("{fleet}policy = '{policy}'"))
-        });
-        let all = changes(system, 6, false).into_iter().map(|change| change.line);
-        let untried: Vec<String> = all.filter(|line| !tried.concat().contains(line)).collect();
+        let variants = [
+            format!("{plain}policy = '{policy}'"),
+            format!("{zones}policy = '{policy}'"),
+            format!("{plain}policy.{policy}.plain = true"),
+            format!("{plain}policy.{policy}.health_checks = {{ interval = '9s' }}"),
+        ];
+        let tried =
+            variants.map(|fleet| tried(&fleet.replace("capacity", &format!("{hook}capacity"))));
+        let tried = tried.concat();
+        let mut all = entries(system, 6);
+        all.retain(|entry| !entry.needs.contains(&Condition::Dependencies));
+        let names = all.into_iter().map(|entry| entry.change.line);
+        let untried: Vec<String> =
+            names.filter(|name| !tried.iter().any(|line| line.starts_with(name))).collect();
         assert!(untried.len() < 2, "{system}: {untried:?}");
     }
     let repeats = |timeout: &str| {
@@ -229,11 +286,12 @@ fn lines_are_tried_where_they_change_anything() {
 /// Files as people have them, each with finished lines that it must get.
 const OWN: &str = include_str!("own.txt");
 
-/// An import has other settings for them: no pause instead of 1 µs, all servers instead of the others, and as short a wait in the queue.
-const NEARLY: [&str; 3] = ["option redispatch", "proxy_next_upstream error", "timeout connect"];
+/// Changes whose import differs slightly: it has no retry delay instead of 1 µs, and it also
+/// shortens the wait in the queue.
+const NEARLY: [&str; 2] = ["option redispatch", "timeout connect"];
 
 /// What today's load balancers of a configuration do, or do with a change; and the changes that a drill tries.
-fn meant(file: &str, change: Option<&Change>) -> (Scenario, Vec<Change>) {
+pub fn meant(file: &str, change: Option<&Change>) -> (Scenario, Vec<Change>) {
     let fleets = proxy::read(file).expect("a configuration").expect(file);
     let toml = proxy::imported(&fleets, None).expect(file).scenario();
     let read = |overrides: &Overrides| parse(&toml, overrides, &|_| Err(String::new()), &|_| None);
@@ -255,13 +313,13 @@ fn finished_lines_mean_what_was_simulated() {
         let (today, changes) = meant(text, None);
         let file = Configured::new(name.to_owned(), text, &today.name).expect(name);
         let mut told = String::new();
-        for change in &changes {
+        for change in changes.iter().filter(|change| change.hazard.is_none()) {
             told.extend(steps(Some(&file), change).iter().map(|step| step.text("")));
             let Some(edits) = edits(Some(&file), change) else { continue };
             let [edited, simulated] = [meant(&file.with(&edits), None), meant(text, Some(change))]
                 .map(|(own, _)| format!("{:#?}", (own.balancer(0), &own.servers, &own.policies)));
             let differ = edited.lines().zip(simulated.lines()).find(|(one, other)| one != other);
-            let differ = differ.filter(|_| !NEARLY.iter().any(|own| change.line.starts_with(own)));
+            let differ = differ.filter(|_| !NEARLY.iter().any(|own| change.line.contains(own)));
             wrong.extend(differ.map(|lines| format!("{name}, {}: {lines:?}", change.line)));
         }
         let missing = expected.split("\n\n").filter(|part| !told.contains(part.trim_end()));
@@ -295,8 +353,9 @@ fn connections_have_a_line_and_an_accident_where_they_matter() {
 fn fragments_have_the_syntax_of_their_system() {
     for system in CHANGES.keys().filter(|own| JUDGES.iter().all(|(other, _)| own != other)) {
         for change in joined(system) {
-            for (place, lines) in change.places() {
-                let text = lines.join("\n");
+            for lines in change.places() {
+                let place = &lines[0].place;
+                let text = lines.iter().map(|line| &*line.text).collect::<Vec<_>>().join("\n");
                 let problem = match &system[..] {
                     "lbsim" => text.parse::<Table>().err().map(|error| error.to_string()),
                     _ => Yaml::load_from_str(&text).err().map(|error| error.to_string()),

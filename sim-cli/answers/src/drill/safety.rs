@@ -1,0 +1,101 @@
+//! Safety rules for recommendations that the failure tests cannot enforce.
+//!
+//! The simulation has neither HTTP methods nor URLs. It cannot show that a retry charges a card
+//! twice, or that one client can eject every server by calling a URL that always fails. These
+//! rules therefore read the settings of a change. `data/calibration/bad_url.csv` has the
+//! measurements on real proxies that they rest on.
+
+use sim_core::base::time::Nanos;
+use sim_core::config::Scenario;
+use sim_core::document::tables::at;
+use sim_core::document::units::parse_duration;
+use sim_core::model::failure::FailureKind;
+use toml::{Table, Value};
+
+/// Outlier detection that may eject more than this fraction of the servers can cause an outage.
+/// It is Envoy's default panic threshold: the point at which Envoy stops trusting its own checks.
+const EJECTED_FRACTION_MAX: f64 = 0.5;
+
+/// The reason why a change is never recommended for a fleet, whatever the simulation shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Hazard {
+    /// The change needs HTTP, and the backend uses another protocol.
+    NotHttp,
+    /// The change retries requests that reached a server, and it cannot exclude POST requests.
+    UnguardedRetries,
+    /// The current outlier detection can eject most servers, and the change gives it more failures
+    /// to count.
+    MassEjection,
+}
+
+/// A side effect of a change that is printed with the recommendation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Risk {
+    /// The change retries requests that reached a server.
+    Retries {
+        /// A sentence from `changes.toml` that says which requests the proxy retries.
+        guard: String,
+        /// The most attempts per request, including the first.
+        attempts: u32,
+        /// The load that the retries caused on the real proxy during an outage.
+        measured_load: Option<String>,
+    },
+    /// The change marks a server down when its health check takes longer than this.
+    CheckTimeout { timeout_ns: Nanos },
+}
+
+/// Returns the risks of applying `settings` to the load balancers of `tier`.
+///
+/// `guard` and `measured_load` are the keys of the same name in `changes.toml`.
+///
+/// # Errors
+///
+/// Returns the hazard if the change must not be recommended.
+pub fn assess(
+    settings: &Table,
+    guard: Option<&str>,
+    measured_load: Option<&str>,
+    tier: &Scenario,
+) -> Result<Vec<Risk>, Hazard> {
+    let balancer = tier.balancer(0);
+    let current = &balancer.attempts.retries;
+    let duration_ns = |key: &str| parse_duration(at(settings, key)?.as_str()?).ok();
+    let max_retries = at(settings, "workload.retries.max").and_then(Value::as_integer);
+    let max_retries = max_retries.map_or(current.max, |max| max as u32);
+    let listed_kinds = at(settings, "workload.retries.on").and_then(Value::as_array);
+    let adds_retries_after = |kind: FailureKind| match listed_kinds {
+        Some(kinds) => max_retries > 0 && kinds.contains(&FailureKind::WORDS[kind as usize].into()),
+        None => max_retries > current.max && current.on.contains(&kind),
+    };
+
+    let mut risks = Vec::new();
+    let reached_server = [FailureKind::Lost, FailureKind::Failed, FailureKind::TimedOut];
+    if reached_server.into_iter().any(adds_retries_after) {
+        risks.push(Risk::Retries {
+            guard: guard.ok_or(Hazard::UnguardedRetries)?.to_owned(),
+            attempts: max_retries + 1,
+            measured_load: measured_load.map(str::to_owned),
+        });
+    }
+
+    let ejects_most = balancer
+        .health
+        .outlier_ejection
+        .is_some_and(|detection| detection.max_ejected > EJECTED_FRACTION_MAX);
+    let shortens_timeout = duration_ns("workload.retries.attempt_timeout")
+        .is_some_and(|new| current.attempt_timeout_ns.is_none_or(|old| new < old));
+    if ejects_most && (adds_retries_after(FailureKind::Failed) || shortens_timeout) {
+        return Err(Hazard::MassEjection);
+    }
+
+    let current_check_ns = balancer.health.health_checks.map(|checks| checks.timeout_ns);
+    if let Some(timeout_ns) = duration_ns("health_checks.timeout")
+        && current_check_ns.is_none_or(|old| timeout_ns < old)
+    {
+        risks.push(Risk::CheckTimeout { timeout_ns });
+    }
+    Ok(risks)
+}
+
+#[cfg(test)]
+mod tests;

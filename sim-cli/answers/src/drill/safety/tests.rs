@@ -1,0 +1,220 @@
+//! Which changes a drill may recommend for a configuration file. Nothing is simulated here.
+
+use lbsim_import::proxy::edit::Configured;
+use sim_core::base::time::MILLISECOND;
+
+use super::*;
+use crate::drill::changes::tests::{has_placeholder, meant};
+use crate::drill::changes::{Change, entries};
+use crate::drill::summary::{edits, steps};
+
+fn haproxy(directives: &str) -> String {
+    format!("backend app\n{directives}\nserver a 192.0.2.1:80 check\nserver b 192.0.2.2:80 check\n")
+}
+
+fn nginx(context: &str, server: &str) -> String {
+    format!(
+        "{context} {{\nupstream app {{\nserver 192.0.2.1:80;\nserver 192.0.2.2:80;\n}}\n\
+         server {{\n{server}\n}}\n}}\n"
+    )
+}
+
+fn caddy(directives: &str) -> String {
+    format!(":80 {{\nreverse_proxy 192.0.2.1:80 192.0.2.2:80 {{\n{directives}\n}}\n}}\n")
+}
+
+fn envoy(filter: &str) -> String {
+    format!(
+        "listeners: [{{filter_chains: [{{filters: [{{typed_config: {filter}}}]}}]}}]\n\
+         clusters:\n- name: app\n  load_assignment:\n    endpoints:\n    - lb_endpoints:\n      \
+         - endpoint: {{address: {{socket_address: {{address: 192.0.2.1, port_value: 80}}}}}}\n"
+    )
+}
+
+fn istio(container: &str) -> String {
+    format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: app}}\nspec:\n  replicas: 4\n  \
+         template:\n    spec:\n      containers:\n      - name: app\n        {container}\n---\n\
+         apiVersion: networking.istio.io/v1\nkind: DestinationRule\nspec: {{host: app}}\n"
+    )
+}
+
+const TRAEFIK: &str = "http:\n  services:\n    app:\n      loadBalancer:\n        servers:\n        \
+                       - url: http://192.0.2.1\n        - url: http://192.0.2.2\n";
+const ENVOY_HTTP: &str = "{http_filters: [], route_config: {routes: [{route: {cluster: app}}]}}";
+const NGINX_HTTP: &str = "location / {\nproxy_pass http://app;\n}";
+
+/// The changes that a drill tries for a configuration file.
+fn allowed(file: &str) -> Vec<Change> {
+    let (_, mut changes) = meant(file, None);
+    changes.retain(|change| change.hazard.is_none());
+    changes
+}
+
+fn hazards(file: &str) -> Vec<Hazard> {
+    meant(file, None).1.iter().filter_map(|change| change.hazard).collect()
+}
+
+fn containing<'c>(changes: &'c [Change], text: &str) -> Vec<&'c Change> {
+    changes.iter().filter(|change| change.line.contains(text)).collect()
+}
+
+#[test]
+fn http_directives_are_only_for_http_backends() {
+    let cases = [
+        ("httpchk", haproxy("mode http"), haproxy("mode tcp")),
+        ("retry-on", haproxy("mode http"), haproxy("mode tcp")),
+        ("retry-on", format!("defaults\nmode http\n{}", haproxy("")), haproxy("")),
+        ("retry-on", haproxy("mode http"), format!("defaults\nmode http\n{}", haproxy("mode tcp"))),
+        ("proxy_", nginx("http", NGINX_HTTP), nginx("stream", "proxy_pass app;")),
+        ("proxy_", nginx("http", NGINX_HTTP), nginx("stream", "proxy_pass $name;")),
+        ("proxy_", nginx("http", NGINX_HTTP), nginx("http", "location / { fastcgi_pass app; }")),
+        (
+            "proxy_",
+            nginx("http", NGINX_HTTP),
+            nginx("http", "location / { grpc_pass grpc://app; }"),
+        ),
+        ("health_uri", caddy("transport http"), caddy("transport fastcgi")),
+        ("http_health_check", envoy(ENVOY_HTTP), envoy("{cluster: app}")),
+        (
+            "retry_policy",
+            envoy(ENVOY_HTTP),
+            envoy("{weighted_clusters: {clusters: [{name: app}]}}"),
+        ),
+        ("httpGet", istio("ports: [{name: http-web}]"), istio("ports: [{name: redis}]")),
+        (
+            "httpGet",
+            istio("ports: [{name: http}]"),
+            istio("readinessProbe: {tcpSocket: {port: 1}}"),
+        ),
+    ];
+    for (directive, http, other) in cases {
+        assert!(!containing(&allowed(&http), directive).is_empty(), "{directive}:\n{http}");
+        assert!(containing(&allowed(&other), directive).is_empty(), "{directive}:\n{other}");
+        assert!(hazards(&other).contains(&Hazard::NotHttp), "{other}");
+    }
+}
+
+#[test]
+fn a_new_health_check_asks_for_its_path_and_is_never_a_finished_edit() {
+    let files = [
+        haproxy("mode http"),
+        caddy(""),
+        envoy(ENVOY_HTTP),
+        TRAEFIK.to_owned(),
+        istio("ports: [{name: http}]"),
+    ];
+    for text in files {
+        let (scenario, _) = meant(&text, None);
+        let file = Configured::new("file".to_owned(), &text, &scenario.name);
+        let mut checks = allowed(&text);
+        checks.retain(|change| at(&change.settings, "health_checks.kind").is_some());
+        assert_eq!(checks.len(), 1, "{text}");
+        assert!(file.is_some() && has_placeholder(&checks[0]), "{text}");
+        assert_eq!(edits(file.as_ref(), &checks[0]), None, "{text}");
+        assert!(steps(file.as_ref(), &checks[0])[0].what.contains("Replace `{{your"), "{text}");
+    }
+}
+
+#[test]
+fn an_existing_health_check_keeps_its_path() {
+    let files = [
+        haproxy("mode http\noption httpchk GET /up"),
+        caddy("health_uri /up"),
+        format!("{TRAEFIK}        healthCheck: {{path: /up}}\n"),
+        istio("readinessProbe: {httpGet: {path: /up, port: 8080}}"),
+    ];
+    for text in files {
+        let changes = allowed(&text);
+        assert!(changes.iter().any(|change| change.sets("health_checks")), "{text}");
+        assert!(!changes.iter().any(has_placeholder), "{text}");
+    }
+}
+
+#[test]
+fn no_change_lets_outlier_detection_eject_most_servers() {
+    let systems: Table = include_str!("../changes.toml").parse().expect("TOML");
+    for entry in systems.keys().flat_map(|system| entries(system, 6)) {
+        let Some(detection) = entry.change.settings.get("outlier_ejection") else { continue };
+        let is_off = detection.get("consecutive_failures") == Some(&0.into());
+        let fraction = detection.get("max_ejected").and_then(Value::as_float);
+        let is_capped = fraction.is_some_and(|fraction| fraction <= EJECTED_FRACTION_MAX);
+        assert!(is_off || is_capped, "{}", entry.change.line);
+    }
+}
+
+#[test]
+fn nginx_counts_no_more_failures_unless_max_fails_is_off() {
+    let changes = allowed(&nginx("http", NGINX_HTTP));
+    for directive in ["http_500", "proxy_read_timeout"] {
+        let [change] = containing(&changes, directive)[..] else { panic!("{directive}") };
+        assert_eq!(at(&change.settings, "max_fails"), Some(&0.into()), "{directive}");
+        assert_eq!(change.most_retries(), Some(2), "{directive}");
+        assert!(change.sets("connect_timeout"), "{directive}");
+    }
+}
+
+#[test]
+fn retries_after_a_response_have_a_guard_and_a_cap() {
+    for (file, guard) in [
+        (haproxy("mode http"), "http-request disable-l7-retry unless METH_GET"),
+        (envoy(ENVOY_HTTP), "retriable_request_headers"),
+    ] {
+        let mut changes = allowed(&file);
+        changes.retain(Change::replays_requests);
+        let [change] = &changes[..] else { panic!("{changes:#?}") };
+        assert!(change.line.contains(guard) && change.most_retries() <= Some(2), "{}", change.line);
+    }
+    let without_guard = istio("ports: [{name: http}]");
+    assert!(containing(&allowed(&without_guard), "retryOn").is_empty());
+    assert!(hazards(&without_guard).contains(&Hazard::UnguardedRetries));
+}
+
+/// Assesses `change` for a fleet whose load balancers have the settings `current`.
+fn assessed(current: &str, change: &str, guard: Option<&str>) -> Result<Vec<Risk>, Hazard> {
+    let fleet = format!(
+        "name = 'app'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
+         servers = [{{ count = 4, capacity = 4, service.constant.mean = '9ms' }}]\n{current}"
+    );
+    let tier = Scenario::parse(&fleet, &[], &|_| Err(String::new())).expect("a scenario");
+    assess(&change.parse().expect("TOML"), guard, None, &tier)
+}
+
+#[test]
+fn only_retries_of_requests_that_reached_a_server_need_a_guard() {
+    let retries = |kind: &str| format!("workload.retries = {{ max = 2, on = ['{kind}'] }}");
+    for kind in ["lost", "failed", "timed_out"] {
+        assert_eq!(assessed("", &retries(kind), None), Err(Hazard::UnguardedRetries));
+    }
+    assert_eq!(assessed("", &retries("refused"), None), Ok(Vec::new()));
+    let risk = Risk::Retries { guard: "GET".to_owned(), attempts: 3, measured_load: None };
+    assert_eq!(assessed("", &retries("failed"), Some("GET")), Ok(vec![risk]));
+    // The kinds that are retried today count if the change only raises the limit.
+    let current = retries("lost");
+    assert_eq!(assessed(&current, "workload.retries.max = 3", None), Err(Hazard::UnguardedRetries));
+    assert_eq!(assessed(&current, "workload.retries.max = 2", None), Ok(Vec::new()));
+}
+
+#[test]
+fn detection_that_can_eject_most_servers_gets_no_more_failures_to_count() {
+    let current = |fraction: f64| {
+        format!(
+            "outlier_ejection.max_ejected = {fraction}\n\
+             workload.retries = {{ max = 0, attempt_timeout = '5s' }}"
+        )
+    };
+    let timeout = |time: &str| format!("workload.retries.attempt_timeout = '{time}'");
+    for change in ["workload.retries = { max = 1, on = ['failed'] }", &timeout("4s")] {
+        assert!(assessed(&current(0.5), change, Some("GET")).is_ok(), "{change}");
+        assert_eq!(assessed(&current(0.51), change, Some("GET")), Err(Hazard::MassEjection));
+    }
+    assert_eq!(assessed(&current(1.0), &timeout("5s"), None), Ok(Vec::new()));
+}
+
+#[test]
+fn a_shorter_health_check_timeout_is_a_risk() {
+    let change = "health_checks.timeout = '200ms'";
+    let risk = Risk::CheckTimeout { timeout_ns: 200 * MILLISECOND };
+    assert_eq!(assessed("health_checks.timeout = '201ms'", change, None), Ok(vec![risk]));
+    assert_eq!(assessed(change, change, None), Ok(Vec::new()));
+}

@@ -1,0 +1,71 @@
+//! `lbsim drill` recommends nothing that can cause an outage, and `--against` prints no secret.
+
+use serde_json::Value;
+
+use crate::room::{Room, has};
+
+/// A small fleet. The long network delay makes the simulation take fewer steps.
+const LOAD: &str = "--rate 40/s --slots 4 --set servers.0.service.exponential.mean=100ms \
+                    --set network.node_server.constant.mean=10ms";
+
+fn haproxy(directives: &str) -> String {
+    let servers = (1..=6).map(|number| format!("  server s{number} 192.0.2.{number}:80 check\n"));
+    let servers = servers.collect::<Vec<_>>().concat();
+    format!("backend app\n  balance leastconn\n{directives}\n{servers}")
+}
+
+fn drill_json(room: &Room, arguments: &str) -> Value {
+    serde_json::from_str(&room.prints(&format!("drill {arguments} --json"))).expect("JSON")
+}
+
+#[test]
+fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
+    let file = haproxy("  mode http\n  option redispatch\n  option httpchk GET /up");
+    let drill = drill_json(&Room::with(&[("haproxy.cfg", &file)]), &format!("haproxy.cfg {LOAD}"));
+    let change = &drill["changes"][0];
+    has(change["line"].as_str().expect("a change"), &["retries 2", "disable-l7-retry unless"]);
+    has(change["risks"][0].as_str().expect("a risk"), &["Only GET", "up to 3 times", "2.5 times"]);
+    for test in drill["accidents"].as_array().expect("tests") {
+        let fails = |result: &Value| result["objective"] == "breaks";
+        assert!(fails(&test["today"]) || !fails(&test["with"][0]), "{test}");
+    }
+}
+
+/// The scenario carries the protocol, so the drill does not need the configuration file.
+#[test]
+fn an_imported_tcp_backend_gets_no_http_directive() {
+    let room = Room::with(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
+    room.write("fleet.toml", &room.lbsim("import haproxy.cfg --rate 40/s --slots 4").1);
+    let drill = drill_json(&room, "fleet.toml --set network.node_server.constant.mean=10ms");
+    let changes = drill["changes"].to_string();
+    assert!(!changes.contains("http") && !changes.contains("retry-on"), "{changes}");
+    has(&drill["not_recommended"].to_string(), &["need HTTP"]);
+}
+
+#[test]
+fn against_names_changed_lines_without_their_values() {
+    let haproxy = "userlist admins\n  user admin insecure-password CANARY\n".to_owned()
+        + &haproxy("  stats auth admin:CANARY\n  http-request set-header X-Key CANARY");
+    let nginx = "map $http_authorization $user {\n  CANARY admin;\n}\n\
+                 upstream app { server 192.0.2.1; server 192.0.2.2; }\n\
+                 server {\n  proxy_set_header X-Key CANARY;\n  proxy_pass http://app;\n}\n";
+    let manifests = "apiVersion: v1\nkind: Secret\ndata:\n  key: |\n    CANARY\n    logCANARY\n---\n\
+                     apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: app}\n\
+                     spec:\n  replicas: 2\n  template:\n    spec:\n      containers:\n      \
+                     - args:\n        - CANARY\n        env: [{name: KEY, value: CANARY}]\n";
+    for (text, expected) in [
+        (&*haproxy, &["2 of new: user\n", "5 of old: stats\n", ": http-request set-header\n"][..]),
+        (nginx, &["line 2 of new\n", "line 6 of new: proxy_set_header\n"]),
+        (manifests, &["line 5 of new\n", "line 17 of old\n", "line 18 of new: env\n"]),
+    ] {
+        let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));
+        let room = Room::with(&[("old", &old), ("new", &new)]);
+        for format in ["", "--json"] {
+            let arguments = format!("drill new --against old --rate 20/s --slots 4 {format}");
+            let (code, output, errors) = room.lbsim(&arguments);
+            assert_eq!(code, 0, "{errors}");
+            assert!(!(errors + &output).contains("CANARY"), "{output}");
+            has(&output.replace("\\n", "\n"), expected);
+        }
+    }
+}
