@@ -80,7 +80,7 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     let method = format!("--lzma2=preset={level},pb=0,lc=4");
     run(root, &format!("xz {method} --check=crc32 --keep --force {}", program.display()))?;
     let packed = program.with_extension("wasm.xz");
-    let size = packed.metadata()?.len();
+    println!("the program is {} bytes compressed", packed.metadata()?.len());
     fs::rename(packed, site.join("lbsim.wasm.xz"))?;
     run(&target, &format!("npm pack --silent {UNPACKER}"))?;
     let file = "package/dist/package/xz-decompress.min.js";
