@@ -17,6 +17,7 @@ mod pick_first; // one server until it fails
 mod two_choices;
 pub mod ranking; // servers in the order of a key
 mod least_loaded; // the least loaded of all
+mod lazy_min_heap; // the min-heap with lazy invalidation
 mod lowest_latency;
 mod join_idle_queue;
 mod prequal;

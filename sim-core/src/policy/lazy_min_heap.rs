@@ -1,0 +1,282 @@
+//! A min-heap with lazy invalidation: finds the eligible server with the lowest key.
+//!
+//! Every heartbeat changes a key, and a node can receive far more heartbeats than requests. An
+//! indexed heap would move an entry for each change. This heap never searches for an entry.
+//! It leaves outdated entries in place, and corrects or drops them when they reach the top.
+//!
+//! | Event                       | Work                                 | Cost               |
+//! |-----------------------------|--------------------------------------|--------------------|
+//! | a key rises                 | none until the entry reaches the top | O(1)               |
+//! | a server becomes ineligible | none until the entry reaches the top | O(1)               |
+//! | a key falls                 | push a new entry                     | O(log n) amortized |
+//! | the top entry is current    | return it                            | O(1)               |
+//! | the top entry is outdated   | correct or drop it, and look again   | O(log n)           |
+//!
+//! Each node that runs `lowest_latency` has one, with the reported latency as the key.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+
+/// In `keys`: the server has no live entry. It is above every valid key.
+const ABSENT: u32 = u32::MAX;
+
+/// The heap is rebuilt when it has this many entries per server. A rebuild leaves at most one, so
+/// at least n pushes pay for it.
+const MAX_ENTRIES_PER_SERVER: usize = 2;
+
+/// Orders the servers `0..n` by (key, rank, id). Keys must be below `u32::MAX`.
+///
+/// Invariants:
+///
+/// 1. An entry is *live* if its key is `keys[server]` and its rank is `ranks[server]`.
+/// 2. Every eligible server has a live entry whose key is at most the server's current key. The
+///    caller maintains this by calling [`Self::offer`] when a key falls or a server becomes
+///    eligible. So if the top entry is live and current, no eligible server has a lower key.
+/// 3. There are at most [`MAX_ENTRIES_PER_SERVER`] entries per server.
+///
+/// Ranks break ties. If the caller advances them by exponential steps, the ranks of a server are
+/// the points of a Poisson process in a virtual time. Such a process has no memory, so each of the
+/// tied servers is equally likely to be selected.
+#[derive(Debug)]
+pub struct LazyMinHeap {
+    entries: BinaryHeap<Reverse<Entry>>,
+    /// By server: the key of its live entry, or [`ABSENT`].
+    keys: Vec<u32>,
+    /// By server: its position among servers with the same key.
+    ranks: Vec<u64>,
+    /// The highest rank that a selected server has had.
+    virtual_time: u64,
+    /// The live entries of the excluded server, set aside during [`Self::find_min`].
+    set_aside: Vec<Reverse<Entry>>,
+}
+
+impl LazyMinHeap {
+    /// An empty heap for one server per element of `ranks`.
+    pub fn new(ranks: Vec<u64>) -> Self {
+        Self {
+            entries: BinaryHeap::with_capacity(MAX_ENTRIES_PER_SERVER * ranks.len() + 1),
+            keys: vec![ABSENT; ranks.len()],
+            ranks,
+            virtual_time: 0,
+            set_aside: Vec::new(),
+        }
+    }
+
+    /// The key of the live entry of `server`, or `u32::MAX` if it has none.
+    #[inline]
+    pub fn stored_key(&self, server: u32) -> u32 {
+        self.keys[server as usize]
+    }
+
+    /// Records that `server` is eligible and has this key. O(1) unless the key has fallen.
+    #[inline]
+    pub fn offer(&mut self, server: u32, key: u32) {
+        if key < self.stored_key(server) {
+            self.push(server, key);
+        }
+    }
+
+    /// Returns the eligible server with the lowest (key, rank, id), other than `exclude`. The
+    /// server stays in the heap.
+    ///
+    /// `current_key` returns the key of a server now, or `None` if it is not eligible. A server
+    /// that is seen to be ineligible leaves the heap until it is offered again.
+    pub fn find_min(
+        &mut self,
+        exclude: Option<u32>,
+        current_key: impl Fn(u32) -> Option<u32>,
+    ) -> Option<u32> {
+        let best = loop {
+            let Some(mut top) = self.entries.peek_mut() else { break None };
+            let Reverse(entry) = *top;
+            let (server, index) = (entry.server(), entry.server() as usize);
+            if entry.key() != self.keys[index] || entry.rank() != self.ranks[index] {
+                PeekMut::pop(top);
+            } else if Some(server) == exclude {
+                self.set_aside.push(PeekMut::pop(top));
+            } else {
+                match current_key(server) {
+                    Some(key) if key == entry.key() => break Some(server),
+                    Some(key) => {
+                        self.keys[index] = key;
+                        *top = Reverse(Entry::new(key, entry.rank(), server));
+                    }
+                    None => {
+                        self.keys[index] = ABSENT;
+                        PeekMut::pop(top);
+                    }
+                }
+            }
+        };
+        self.entries.extend(self.set_aside.drain(..));
+        best
+    }
+
+    /// Moves the server that [`Self::find_min`] has just returned back by `step` among the servers
+    /// with the same key.
+    #[inline]
+    pub fn advance_rank(&mut self, server: u32, step: u64) {
+        let rank = &mut self.ranks[server as usize];
+        // A server that was ineligible for a while does not catch up on the turns that it missed.
+        self.virtual_time = self.virtual_time.max(*rank);
+        *rank = self.virtual_time + step;
+        if let Some(mut top) = self.entries.peek_mut()
+            && top.0.server() == server
+        {
+            *top = Reverse(Entry::new(top.0.key(), *rank, server));
+            return;
+        }
+        // The excluded server is on top again, so this entry cannot be changed in place.
+        let key = std::mem::replace(&mut self.keys[server as usize], ABSENT);
+        self.push(server, key);
+    }
+
+    /// Adds a live entry for `server`, which invalidates its previous one.
+    fn push(&mut self, server: u32, key: u32) {
+        if self.entries.len() >= MAX_ENTRIES_PER_SERVER * self.keys.len() {
+            self.rebuild();
+        }
+        self.keys[server as usize] = key;
+        self.entries.push(Reverse(Entry::new(key, self.ranks[server as usize], server)));
+    }
+
+    /// Replaces all entries by one live entry per server. Filtering the heap would not be enough:
+    /// a key that returns to an earlier value makes an old entry live again.
+    fn rebuild(&mut self) {
+        self.entries.clear();
+        let servers = (0_u32..).zip(self.keys.iter().zip(&self.ranks));
+        let present = servers.filter(|&(_, (&key, _))| key != ABSENT);
+        let entry = |(server, (&key, &rank))| Reverse(Entry::new(key, rank, server));
+        self.entries.extend(present.map(entry));
+    }
+}
+
+/// Key, rank and server id, packed from the highest bits down so that one comparison orders them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry(u128);
+
+impl Entry {
+    const fn new(key: u32, rank: u64, server: u32) -> Self {
+        Self((key as u128) << 96 | (rank as u128) << 32 | server as u128)
+    }
+
+    const fn key(self) -> u32 {
+        (self.0 >> 96) as u32
+    }
+
+    const fn rank(self) -> u64 {
+        (self.0 >> 32) as u64
+    }
+
+    const fn server(self) -> u32 {
+        self.0 as u32
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::rng::{Purpose, RngExt, stream};
+
+    /// A heap in which server `i` has `keys[i]`, and ties go to the lowest id.
+    fn heap_with(keys: &[u32]) -> LazyMinHeap {
+        let mut heap = LazyMinHeap::new(vec![0; keys.len()]);
+        (0..).zip(keys).for_each(|(server, &key)| heap.offer(server, key));
+        heap
+    }
+
+    fn all_eligible(keys: &[u32]) -> impl Fn(u32) -> Option<u32> {
+        |server| Some(keys[server as usize])
+    }
+
+    #[test]
+    fn a_key_that_rises_is_corrected_only_at_the_top() {
+        let mut heap = heap_with(&[10, 20, 30]);
+        heap.offer(0, 25);
+        heap.offer(2, 99);
+        assert_eq!((heap.entries.len(), &heap.keys[..]), (3, &[10, 20, 30][..]));
+
+        assert_eq!(heap.find_min(None, all_eligible(&[25, 20, 99])), Some(1));
+        assert_eq!(heap.keys, [25, 20, 30], "server 2 has not reached the top");
+    }
+
+    #[test]
+    fn a_key_that_falls_invalidates_the_previous_entry() {
+        let mut heap = heap_with(&[10, 20]);
+        heap.offer(1, 5);
+        assert_eq!(heap.entries.len(), 3);
+        assert_eq!(heap.find_min(None, all_eligible(&[10, 5])), Some(1));
+
+        assert_eq!(heap.find_min(None, all_eligible(&[40, 30])), Some(1));
+        assert_eq!(heap.entries.len(), 2, "the entry with key 20 was dropped");
+    }
+
+    #[test]
+    fn an_ineligible_server_leaves_until_it_is_offered_again() {
+        let keys = [10, 20];
+        let mut heap = heap_with(&keys);
+        assert_eq!(heap.find_min(None, |server| (server == 1).then_some(20)), Some(1));
+        assert_eq!(heap.find_min(None, all_eligible(&keys)), Some(1));
+        heap.offer(0, 10);
+        assert_eq!(heap.find_min(None, all_eligible(&keys)), Some(0));
+        assert_eq!(heap.find_min(None, |_| None), None);
+    }
+
+    #[test]
+    fn an_excluded_server_is_skipped_once() {
+        let keys = [10, 20];
+        let mut heap = heap_with(&keys);
+        assert_eq!(heap.find_min(Some(0), all_eligible(&keys)), Some(1));
+        assert_eq!(heap.find_min(None, all_eligible(&keys)), Some(0));
+    }
+
+    #[test]
+    fn tied_servers_take_turns_as_their_ranks_advance() {
+        let keys = [7, 7, 7, 8];
+        let mut heap = heap_with(&keys);
+        let select = |_| {
+            let server = heap.find_min(None, all_eligible(&keys)).expect("all are eligible");
+            heap.advance_rank(server, 1);
+            server
+        };
+        assert_eq!((0..6).map(select).collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
+    }
+
+    #[test]
+    fn the_heap_is_rebuilt_at_two_entries_per_server() {
+        let mut heap = heap_with(&[100, 100, 100]);
+        for key in [99, 98, 97] {
+            heap.offer(0, key);
+        }
+        assert_eq!(heap.entries.len(), 6);
+        heap.offer(0, 96);
+        assert_eq!(heap.entries.len(), 4, "one for each server, and the new one");
+    }
+
+    /// Few distinct keys, so that ties and keys that return to an earlier value are common.
+    #[test]
+    fn random_operations_agree_with_a_linear_scan() {
+        const SERVERS: u32 = 9;
+        let mut rng = stream(1, 0, Purpose::Policy, 0);
+        let mut heap = LazyMinHeap::new(vec![0; SERVERS as usize]);
+        let mut keys = [None; SERVERS as usize];
+        for step in 0..20_000 {
+            let server = rng.random_range(0..SERVERS);
+            if rng.random_bool(0.8) {
+                let key = rng.random_bool(0.8).then(|| rng.random_range(0..6));
+                keys[server as usize] = key;
+                key.into_iter().for_each(|key| heap.offer(server, key));
+            } else {
+                let exclude = rng.random_bool(0.3).then_some(server);
+                let order = |id: u32| Some((keys[id as usize]?, heap.ranks[id as usize], id));
+                let expected =
+                    (0..SERVERS).filter(|&id| Some(id) != exclude).filter_map(order).min();
+                let selected = heap.find_min(exclude, |id| keys[id as usize]);
+                assert_eq!(selected, expected.map(|(_, _, id)| id), "step {step}");
+                selected.into_iter().for_each(|id| heap.advance_rank(id, rng.random_range(1..9)));
+            }
+            assert!(heap.entries.len() <= MAX_ENTRIES_PER_SERVER * SERVERS as usize);
+        }
+    }
+}
