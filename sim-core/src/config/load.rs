@@ -169,6 +169,15 @@ impl Scenario {
         f64::from(closed_loop.clients) / turn_ns * 1e9
     }
 
+    /// The heartbeats that all nodes together receive per second.
+    pub fn heartbeats_received_per_s(&self) -> f64 {
+        if !self.heartbeat.is_on {
+            return 0.0;
+        }
+        let per_round = f64::from(self.configured_count()) * f64::from(self.heartbeat_receivers());
+        per_round / seconds(self.heartbeat.interval_ns)
+    }
+
     /// Expected arrivals over the run; NaN for a trace without a stated rate.
     pub fn arrivals_per_s(&self) -> f64 {
         let closed = self.closed_loop_per_s().min(self.capacity_per_s());

@@ -5,10 +5,12 @@
 //!
 //! Partitions begin and end in control steps, so nothing changes within a tick.
 
+use bevy_ecs::prelude::Resource;
+
 use crate::config::fault_schedule::{Members, Partition};
 use crate::config::setup::Setup;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Resource, Clone, Debug, Default)]
 pub struct Links {
     /// Index of the next planned change.
     next: usize,

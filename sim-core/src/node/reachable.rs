@@ -1,11 +1,13 @@
 //! Which servers are really up, by the fault schedule: the reference for failure detectors.
 
+use bevy_ecs::prelude::Resource;
+
 use crate::base::arrange::Arrange;
 use crate::base::ids::ServerId;
 use crate::config::fault_schedule::{Change, End};
 use crate::config::setup::Setup;
 
-#[derive(Clone, Debug)]
+#[derive(Resource, Clone, Debug)]
 pub struct ActualState {
     /// Index of the next planned change.
     next: usize,

@@ -7,6 +7,8 @@
 //! The others take turns. A request keeps its time and its demand wherever it goes, so a crash does not change the random
 //! numbers of the others.
 
+use bevy_ecs::prelude::Resource;
+
 use crate::base::time::Nanos;
 use crate::config::fault_schedule::NodeChange;
 use crate::config::setup::Setup;
@@ -55,7 +57,7 @@ impl Entry {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Resource, Clone, Debug)]
 pub struct NodeStatuses {
     entries: Vec<Entry>,
     /// Nodes whose requests may have to go elsewhere, sorted. Empty in a run without node faults.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bevy_ecs::prelude::Resource;
+
 use crate::base::ids::{NodeId, ServerId};
 use crate::base::rng::{Purpose, Rng, Stream, below, mix};
 use crate::base::time::Nanos;
@@ -107,7 +109,7 @@ impl Stay {
 }
 
 /// The server of each session, by the session's number.
-#[derive(Clone, Debug, Default)]
+#[derive(Resource, Clone, Debug, Default)]
 pub struct LastServers(BTreeMap<u32, Stay>);
 
 impl LastServers {

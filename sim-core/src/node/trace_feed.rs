@@ -1,5 +1,7 @@
 //! Distributes the requests of a trace to the load balancers, which take turns.
 
+use bevy_ecs::prelude::Resource;
+
 use super::traffic::Traffic;
 use crate::base::time::Nanos;
 use crate::config::{Arrivals, Scenario};
@@ -17,7 +19,7 @@ pub enum RunError {
     Memory(String),
 }
 
-#[derive(Default)]
+#[derive(Resource, Default)]
 pub struct TraceFeed {
     source: Option<Box<dyn TraceSource>>,
     next: Option<TraceRecord>,

@@ -29,9 +29,9 @@ use crate::config::Scenario;
 use crate::config::fault_schedule::{Change, NodeChange, Planned};
 use crate::config::setup::Setup;
 use crate::engine::autoscale::Autoscaler;
-use crate::engine::gossip::peers;
-use crate::engine::observations::{Observations, Observed};
-use crate::engine::outcome;
+use crate::engine::collect;
+use crate::engine::recorders::{NodeSample, Recorders};
+use crate::engine::systems::gossip::draw_peers;
 use crate::messages::Report;
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{Outcome, RunResult};
@@ -64,7 +64,7 @@ struct Reference<'a> {
     /// Attempts that a partition kept from their server.
     cut_off: u64,
     meters: Meters,
-    observations: Observations,
+    recorders: Recorders,
     /// Of measured requests.
     latency: LatencyTable,
     recent: RecentTable,
@@ -121,7 +121,7 @@ fn fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Re
         messages: BTreeMap::new(),
         cut_off: 0,
         meters: Meters::default(),
-        observations: Observations::default(),
+        recorders: Recorders::default(),
         latency: LatencyTable::default(),
         recent: RecentTable::default(),
     };
@@ -255,7 +255,7 @@ impl Reference<'_> {
         for id in 0..setup.nodes {
             let Node { sharing, view, cluster, .. } = &mut self.nodes[id as usize];
             if sharing.rounds.due == Some(quantum) {
-                let peers = peers(setup, config, id, cluster, sharing);
+                let peers = draw_peers(setup, config, id, cluster, sharing);
                 let open = |&peer: &u32| sharing.open(config, peer, &view.versions);
                 let opened: Vec<Message> = peers.iter().map(open).collect();
                 sharing.rounds.advance(setup, config, quantum);
@@ -290,12 +290,12 @@ impl Reference<'_> {
 
     fn observe(&mut self, quantum: u64, at_ns: Nanos) {
         self.record_latencies();
-        let Self { setup, roster, nodes, servers, observations, .. } = self;
+        let Self { setup, roster, nodes, servers, recorders, .. } = self;
         let held = |node: usize, server: u32| {
             nodes[node].view.held(ServerId(server)).filter(|_| roster.is_running(node as u32))
         };
         let newest = |server: u32| servers[server as usize].reported;
-        observations.consistency.look(setup, quantum, newest, held);
+        recorders.consistency.update(setup, quantum, newest, held);
         if quantum == 0 || at_ns > setup.window_end_ns {
             return;
         }
@@ -303,21 +303,21 @@ impl Reference<'_> {
             let arrived: Vec<u32> =
                 servers.iter_mut().map(|server| std::mem::take(&mut server.arrived)).collect();
             let (most, total) = (arrived.iter().max(), arrived.iter().sum::<u32>());
-            observations.note_picks(setup, at_ns, *most.unwrap_or(&0), total.into());
+            recorders.record_herding(setup, at_ns, *most.unwrap_or(&0), total.into());
         }
         if quantum.is_multiple_of(setup.sample_quanta) || at_ns == setup.window_end_ns {
             let snapshots: Vec<Snapshot> =
                 servers.iter().map(|server| server.snapshot(at_ns)).collect();
-            let observed = nodes.iter().map(|node| Observed {
+            let observed = nodes.iter().map(|node| NodeSample {
                 view: &node.view,
                 cluster: &node.cluster,
-                meters: &node.meters,
+                counters: &node.meters,
                 queued: node.waiting.len(),
             });
             let observed: Vec<_> = observed.collect();
-            observations.sample(setup, quantum, &snapshots, &observed, roster, &self.recent);
+            recorders.sample(setup, quantum, &snapshots, &observed, roster, &self.recent);
             if at_ns >= setup.window_start_ns {
-                observations.consistency.watch(setup, quantum, held);
+                recorders.consistency.watch(setup, quantum, held);
             }
         }
     }
@@ -423,11 +423,11 @@ impl Reference<'_> {
         let now = Now { setup, truth: &self.truth, links: &self.links, quantum };
         let is_attempt = |event: &&Event| matches!(event, Event::Attempt { .. });
         let on_their_way = self.events.queue.values().filter(is_attempt).count() as u64;
-        let result = &mut self.observations.result;
+        let result = &mut self.recorders.result;
         (result.end_ns, result.cut_off) = (end_ns, self.cut_off);
         result.servers = self.servers.iter().map(|server| server.result(end_ns)).collect();
         result.latency = self.latency;
         self.nodes.iter_mut().for_each(|node| node.finish(&now, result));
-        outcome::assemble(setup, self.observations, &self.meters.until(quantum), on_their_way)
+        collect::assemble(setup, self.recorders, &self.meters.until(quantum), on_their_way)
     }
 }

@@ -10,8 +10,8 @@ use crate::base::rng::Stream;
 use crate::base::time::Nanos;
 use crate::config::setup::Setup;
 use crate::config::{Arrivals, LatencyTies, LowestLatencyConfig, OnNoServer, PolicyConfig};
-use crate::engine::outcome;
-use crate::engine::state::NodeStreams;
+use crate::engine::collect;
+use crate::engine::components::NodeStreams;
 use crate::messages::{Dispatch, Report};
 use crate::model::result::{Outcome, RunResult};
 use crate::model::session::Session;
@@ -369,7 +369,7 @@ impl<'a> Node<'a> {
         self.kinds.add_to(result);
         let left = left.map(|request| request.arrived_ns);
         let detection = self.rules.finish(now, &self.view);
-        outcome::add_node(now.setup, result, self.meters.clone(), detection, left);
+        collect::add_node(now.setup, result, self.meters.clone(), detection, left);
     }
 }
 

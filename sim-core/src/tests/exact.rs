@@ -176,7 +176,13 @@ fn a_run_that_is_watched_has_the_same_result() {
         let scenario = fleet(changes);
         for threads in [1, 3] {
             let frame_ns = Some(33 * scenario.engine.quantum_ns);
-            let options = Options { threads, frame_ns, log: true, ..Options::default() };
+            let options = Options {
+                threads,
+                always_parallel: threads > 1,
+                frame_ns,
+                log: true,
+                ..Options::default()
+            };
             let mut watched = simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace");
             assert!(watched.frames.len() > 100, "{changes}");
             watched.frames.clear();

@@ -17,7 +17,7 @@ use super::{
 use crate::base::ids::{NodeId, ServerId};
 use crate::base::rng::{Purpose, Rng, Stream, mix, stream};
 use crate::base::server_columns::Places;
-use crate::base::time::{Nanos, rounded, seconds};
+use crate::base::time::{Nanos, rounded};
 use crate::base::time_grid::Ticks;
 use crate::model::distribution::{DelaySampler, ServiceSampler};
 use crate::model::hashing::{Hasher, SharedTable};
@@ -165,9 +165,7 @@ fn heartbeats_per_request(scenario: &Scenario) -> f64 {
     if !scenario.heartbeat.is_on {
         return 0.0;
     }
-    let receivers = scenario.heartbeat_receivers();
-    let heartbeats = f64::from(scenario.configured_count()) * f64::from(receivers);
-    heartbeats / seconds(scenario.heartbeat.interval_ns) / scenario.arrivals_per_s()
+    scenario.heartbeats_received_per_s() / scenario.arrivals_per_s()
 }
 
 impl Deref for Setup {

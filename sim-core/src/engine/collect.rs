@@ -1,0 +1,196 @@
+//! Builds the result of a run.
+//!
+//! Conservation is asserted here, in release builds too: every request has exactly one outcome, and
+//! every attempt has reached a server, was lost in a partition, or is in transit.
+
+use bevy_ecs::prelude::*;
+
+use super::event_loop::EventLoop;
+use super::resources::{ActualState, Clock, Links, Recorders, Workers};
+use crate::base::arrange::Arrange;
+use crate::base::time::Nanos;
+use crate::config::fault_schedule::NodeChange;
+use crate::config::setup::Setup;
+use crate::messages::{Dispatch, Responses, to_node};
+use crate::model::result::{DetectionTimes, NodeResult, Outcome, RunResult};
+use crate::node::counters::{NodeCounters, WorkerBuffers};
+use crate::node::health::HealthRules;
+use crate::node::health::track::Now;
+use crate::node::requests::InFlight;
+use crate::node::requests::waiting::ClientRequest;
+use crate::policy::view::View;
+use crate::server::{Meters, Servers, slots};
+
+/// Adds one node to the result. A request that is still in flight is recorded with its latency so
+/// far, which is a lower bound.
+pub fn add_node(
+    setup: &Setup,
+    result: &mut RunResult,
+    mut counters: NodeCounters,
+    detection: DetectionTimes,
+    in_flight_since_ns: impl Iterator<Item = Nanos>,
+) {
+    for arrived_ns in in_flight_since_ns {
+        let is_measured = setup.window().contains(&arrived_ns);
+        counters.end(is_measured, Outcome::InFlight);
+        if is_measured {
+            let latency_ns = result.end_ns - arrived_ns;
+            counters.latency_sum_ns[1] += u128::from(latency_ns);
+            result.latency.record(latency_ns);
+            result.unfinished_ns = result.unfinished_ns.into_iter().chain([latency_ns]).min();
+        }
+    }
+    let [mut total, measured] = counters.counts;
+    total.add(&measured);
+    assert!(total.is_conserved(), "requests lost count: {total:?}");
+    assert!(measured.is_conserved(), "measured requests lost count: {measured:?}");
+    let latency_sum_ns = counters.latency_sum_ns[1];
+    result.nodes.push(NodeResult { measured, total, latency_sum_ns, detection, ..counters.result });
+}
+
+/// The time from each node crash until another node first suspects it through its own probes [ns].
+/// Crashes that nobody detected before the node recovered are left out.
+fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
+    let mut suspicions: Vec<(u32, Nanos)> =
+        nodes.iter().flat_map(|node| &node.suspicions).copied().collect();
+    suspicions.arrange_by(Ord::cmp);
+    let changes = &setup.plan.nodes;
+    let mut first_ns = Vec::new();
+    for (place, crash) in changes.iter().enumerate() {
+        if crash.change != NodeChange::Crash || suspicions.is_empty() {
+            continue;
+        }
+        let at_ns = crash.quantum * setup.ticks.quantum_ns;
+        for node in crash.first..crash.end {
+            let later = changes[place + 1..].iter();
+            let next = later.clone().find(|next| (next.first..next.end).contains(&node));
+            let end_ns = next.map_or(Nanos::MAX, |next| next.quantum * setup.ticks.quantum_ns);
+            let from = suspicions.partition_point(|&suspicion| suspicion < (node, at_ns));
+            let first = suspicions.get(from).filter(|&&(of, ns)| of == node && ns < end_ns);
+            first_ns.extend(first.map(|&(_, ns)| ns - at_ns));
+        }
+    }
+    first_ns
+}
+
+/// Completes the result in `recorders` with the totals over nodes and servers. `in_transit` is the
+/// number of attempts that have not reached their server.
+pub fn assemble(
+    setup: &Setup,
+    recorders: Recorders,
+    meters: &Meters,
+    in_transit: u64,
+) -> RunResult {
+    let mut result = RunResult {
+        replication: setup.replication,
+        wait_sum_ns: meters.wait_sum_ns,
+        service_sum_ns: meters.service_sum_ns,
+        served: meters.served,
+        waited: meters.waited,
+        consistency: recorders.consistency.finish(),
+        membership: recorders.agreement.finish(),
+        ..recorders.result
+    };
+    let offered_ns = slots::offered_ns(setup).into_iter().zip(&*setup.capacities);
+    for (server, (offered_ns, &slots)) in result.servers.iter_mut().zip(offered_ns) {
+        let broken_ns = u128::from(server.broken_ns) * u128::from(slots);
+        // Servers that leave, drain or lose slots finish what is in service.
+        server.slot_ns = offered_ns.saturating_sub(broken_ns).max(server.busy_ns);
+    }
+    for node in &result.nodes {
+        result.total.add(&node.total);
+        result.measured.add(&node.measured);
+        result.latency_sum_ns += node.latency_sum_ns;
+    }
+    result.picks = result.servers.iter().map(|server| server.picks).sum();
+    let sent: u64 = result.nodes.iter().map(|node| node.dispatched).sum();
+    let servers = result.servers.iter();
+    let arrived = servers.map(|s| s.admitted + s.full + s.arrived_dead + s.failed);
+    let arrived: u64 = arrived.sum();
+    assert_eq!(sent, arrived + in_transit + result.cut_off, "attempts lost count");
+    result.membership.first_suspicion_ns = first_suspicions(setup, &result.nodes);
+    result
+}
+
+/// The node and arrival time [ns] of each open request on the fast path, sorted. There, only
+/// messages and servers hold the requests. The list is empty in the general loop, where nodes hold
+/// them.
+pub(super) fn requests_in_transit<'a>(
+    setup: &Setup,
+    event_loop: Option<&EventLoop>,
+    shards: impl Iterator<Item = (&'a Servers, &'a Responses)>,
+    workers: &[WorkerBuffers],
+) -> Vec<(u32, Nanos)> {
+    let mut all = Vec::new();
+    if !setup.needs_general_loop {
+        let name = |sent: &Dispatch| (sent.node, sent.request);
+        for (servers, responses) in shards {
+            all.extend(servers.attempts().map(name));
+            all.extend(responses.pending().map(|response| (response.node, response.request)));
+        }
+        all.extend(workers.iter().flat_map(|worker| worker.outbox.pending()).map(name));
+        all.extend(event_loop.iter().flat_map(|events| &events.sent).map(|(_, sent)| name(sent)));
+        all.arrange_by(Ord::cmp);
+    }
+    all
+}
+
+fn take<R: Resource>(world: &mut World) -> R {
+    world.remove_resource().expect("a result is collected only once")
+}
+
+/// Builds the result of a fleet whose run has ended. The world cannot be run afterwards.
+pub fn collect(world: &mut World) -> RunResult {
+    let setup: Setup = take(world);
+    let clock: Clock = take(world);
+    let links: Links = take(world);
+    let mut truth: ActualState = take(world);
+    let Workers(mut workers) = take(world);
+    let mut recorders: Recorders = take(world);
+    let event_loop = world.remove_resource::<EventLoop>();
+    let result = &mut recorders.result;
+    result.end_ns = clock.now_ns();
+    let mut in_transit = event_loop.as_ref().map_or(0, |events| events.sent.len() as u64);
+    let mut connections = vec![0; if setup.subset.is_some() { setup.servers as usize } else { 0 }];
+    let quantum = result.end_ns / setup.ticks.quantum_ns;
+    truth.advance(&setup, quantum);
+    let now = Now { setup: &setup, truth: &truth, links: &links, quantum };
+    let mut shards = world.query::<(&Servers, &Responses)>();
+    let sent = requests_in_transit(&setup, event_loop.as_ref(), shards.iter(world), &workers);
+    let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthRules, &View)>();
+    for (id, (counters, in_flight, mut health, view)) in (0..).zip(query.iter_mut(world)) {
+        let left = in_flight.arrivals(to_node(&sent, id, |sent| sent.0));
+        for ClientRequest { arrived_ns, demand, client, .. } in in_flight.kept() {
+            workers[0].kinds.record(
+                &setup,
+                (demand, client),
+                arrived_ns..result.end_ns,
+                Outcome::InFlight,
+            );
+            if setup.parts.counts_tokens() && setup.window().contains(&arrived_ns) {
+                workers[0].tokens.wait(&setup, demand, result.end_ns - arrived_ns);
+            }
+        }
+        if health.is_running {
+            view.count_pool(&mut connections);
+        }
+        let detection = health.finish(&now, view);
+        add_node(&setup, result, counters.clone(), detection, left);
+    }
+    let mut meters = Meters::default();
+    for mut shard in world.query::<&mut Servers>().iter_mut(world) {
+        result.cut_off += shard.cut_off;
+        result.servers.extend(shard.results(&setup, result.end_ns));
+        meters.add(&shard.meters.until(quantum));
+    }
+    for (server, nodes) in result.servers.iter_mut().zip(connections) {
+        server.connections = nodes;
+    }
+    for worker in &workers {
+        in_transit += worker.outbox.pending().count() as u64;
+        result.latency.merge(&worker.latency[1]);
+        worker.kinds.add_to(result);
+        worker.tokens.add_to(result);
+    }
+    assemble(&setup, recorders, &meters, in_transit)
+}

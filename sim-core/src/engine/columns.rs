@@ -1,0 +1,189 @@
+//! Queries as slices, and splitting these slices over rayon tasks.
+//!
+//! bevy stores each component of a kind of entity as one array, a *column*. Systems work on whole
+//! columns because they address nodes and shards by index, and because the event loop can then
+//! call the same functions without a query.
+
+use bevy_ecs::prelude::*;
+use bevy_ecs::query::ContiguousQueryData;
+
+/// The components that `query` matches, as slices in spawn order: `Query<(&A, &mut B)>` gives
+/// `(&[A], &mut [B])`. Writes bypass change detection, which the engine does not use.
+#[inline]
+pub fn columns<'w, 's, D>(query: Query<'w, 's, D>) -> <D::Contiguous<'w, 's> as Table>::Columns
+where
+    D: ContiguousQueryData<Contiguous<'w, 's>: Table>,
+{
+    let mut tables = query.contiguous_iter_inner().expect("all components are stored in tables");
+    let table = tables.next().expect("a fleet has at least one shard and one node");
+    debug_assert!(tables.next().is_none(), "all entities of a kind have the same components");
+    table.into_columns()
+}
+
+/// Calls `work` with the index and the components of every entity, in `tasks` parallel tasks.
+#[inline]
+pub fn for_each_row<C: Columns>(tasks: usize, columns: C, work: impl Fn(usize, C::Row) + Sync) {
+    // A vector of `()` allocates nothing.
+    for_each_chunk(&mut vec![(); tasks], columns, |first, chunk, ()| {
+        (first..).zip(chunk.rows()).for_each(|(index, row)| work(index, row));
+    });
+}
+
+/// Splits `columns` into one chunk of consecutive entities per worker, and processes the chunks in
+/// parallel. `work` gets the index of the chunk's first entity, the chunk, and its worker. With
+/// one worker, it runs on the calling thread and rayon is not involved.
+#[inline]
+pub fn for_each_chunk<C: Columns, W: Send>(
+    workers: &mut [W],
+    columns: C,
+    work: impl Fn(usize, C, &mut W) + Sync,
+) {
+    match workers {
+        [worker] => work(0, columns, worker),
+        _ => fork(0, workers, columns, &work),
+    }
+}
+
+fn fork<C: Columns, W: Send>(
+    first: usize,
+    workers: &mut [W],
+    columns: C,
+    work: &(impl Fn(usize, C, &mut W) + Sync),
+) {
+    if let [worker] = workers {
+        return work(first, columns, worker);
+    }
+    let half = workers.len() / 2;
+    let middle = columns.row_count() * half / workers.len();
+    let (left_workers, right_workers) = workers.split_at_mut(half);
+    let (left, right) = columns.split_rows(middle);
+    rayon::join(
+        || fork(first, left_workers, left, work),
+        || fork(first + middle, right_workers, right, work),
+    );
+}
+
+/// What a contiguous query returns for one bevy table.
+pub trait Table {
+    /// A slice, or a tuple of slices.
+    type Columns;
+
+    fn into_columns(self) -> Self::Columns;
+}
+
+/// A slice of components, or a tuple of such slices with equal lengths.
+pub trait Columns: Sized + Send {
+    /// The components of one entity.
+    type Row;
+
+    fn row_count(&self) -> usize;
+
+    /// Returns the rows before `middle`, and the remaining rows.
+    fn split_rows(self, middle: usize) -> (Self, Self);
+
+    fn rows(self) -> impl Iterator<Item = Self::Row>;
+}
+
+impl<T> Table for &[T] {
+    type Columns = Self;
+
+    fn into_columns(self) -> Self {
+        self
+    }
+}
+
+impl<'w, T> Table for ContiguousMut<'w, T> {
+    type Columns = &'w mut [T];
+
+    fn into_columns(self) -> &'w mut [T] {
+        ContiguousMut::bypass_change_detection_split(self).0
+    }
+}
+
+impl<'a, T: Send> Columns for &'a mut [T] {
+    type Row = &'a mut T;
+
+    fn row_count(&self) -> usize {
+        self.len()
+    }
+
+    fn split_rows(self, middle: usize) -> (Self, Self) {
+        self.split_at_mut(middle)
+    }
+
+    fn rows(self) -> impl Iterator<Item = &'a mut T> {
+        self.iter_mut()
+    }
+}
+
+/// Implements [`Table`] and [`Columns`] for tuples, element by element.
+macro_rules! impl_for_tuples {
+    () => {};
+    ($Head:ident $head:ident $($Tail:ident $tail:ident)*) => {
+        impl_for_tuples!(@one $Head $head $($Tail $tail)*);
+        impl_for_tuples!($($Tail $tail)*);
+    };
+    (@one $($T:ident $column:ident)+) => {
+        impl<$($T: Table),+> Table for ($($T,)+) {
+            type Columns = ($($T::Columns,)+);
+
+            #[inline]
+            fn into_columns(self) -> Self::Columns {
+                let ($($column,)+) = self;
+                ($($column.into_columns(),)+)
+            }
+        }
+
+        impl<$($T: Columns),+> Columns for ($($T,)+) {
+            type Row = ($($T::Row,)+);
+
+            fn row_count(&self) -> usize {
+                self.0.row_count()
+            }
+
+            fn split_rows(self, middle: usize) -> (Self, Self) {
+                let ($($column,)+) = self;
+                $(let $column = $column.split_rows(middle);)+
+                (($($column.0,)+), ($($column.1,)+))
+            }
+
+            #[inline]
+            fn rows(self) -> impl Iterator<Item = Self::Row> {
+                let ($($column,)+) = self;
+                $(let mut $column = $column.rows();)+
+                std::iter::from_fn(move || Some(($($column.next()?,)+)))
+            }
+        }
+    };
+}
+
+impl_for_tuples!(C0 c0 C1 c1 C2 c2 C3 c3 C4 c4 C5 c5 C6 c6 C7 c7 C8 c8 C9 c9);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_is_visited_once_with_its_index() {
+        for rows in [1, 2, 7, 64] {
+            for tasks in [1, 2, 3, 8] {
+                let (mut indexes, mut visits) = (vec![0; rows], vec![0; rows]);
+                for_each_row(tasks, (&mut indexes[..], &mut visits[..]), |row, (index, count)| {
+                    *index = row;
+                    *count += 1;
+                });
+                assert_eq!(indexes, (0..rows).collect::<Vec<_>>(), "{tasks} tasks");
+                assert_eq!(visits, vec![1; rows], "{tasks} tasks");
+            }
+        }
+    }
+
+    #[test]
+    fn workers_get_chunks_of_nearly_equal_size() {
+        let mut chunks = [(0, 0); 3];
+        for_each_chunk(&mut chunks, &mut [0; 10][..], |first, rows, chunk| {
+            *chunk = (first, rows.len());
+        });
+        assert_eq!(chunks, [(0, 3), (3, 3), (6, 4)]);
+    }
+}

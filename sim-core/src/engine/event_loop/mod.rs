@@ -1,0 +1,334 @@
+//! The event loop: runs a small fleet without the schedules.
+//!
+//! A small fleet has so few events in a tick that running a schedule would cost more than the
+//! events. The event loop uses the same world, borrows all of it once for many steps, and calls the
+//! same functions as the systems:
+//!
+//! * [`EventLoopFleet::run_control`] calls the bodies of the control systems in schedule order.
+//! * [`requests`] passes one event after the other to the same servers and nodes, up to the next
+//!   control step.
+//!
+//! The results are identical to those of the schedules. Tests run each scenario both ways.
+
+mod requests;
+
+use std::collections::VecDeque;
+
+use bevy_ecs::prelude::*;
+use bevy_ecs::system::SystemParam;
+
+use super::columns::columns;
+use super::components::*;
+use super::resources::*;
+use super::systems::selection::single_event::NodeEvent;
+use super::systems::{
+    gossip, health, heartbeat, merge, node_faults, oracle, sampling, server_faults, sessions, trace,
+};
+use crate::base::time::{Nanos, seconds};
+use crate::base::time_grid::Ticks;
+use crate::config::{Scenario, TICK_NS_MAX};
+use crate::messages::Dispatch;
+use crate::node::traffic::Arrival;
+use crate::policy::view::Freshness;
+
+/// From this mean number of arrivals per tick on, a fleet uses the schedules. They process a tick
+/// in batches, which then pays for their fixed cost.
+const MAX_ARRIVALS_PER_TICK: f64 = 8.0;
+/// The most nodes in the general loop, which scans them after every wakeup.
+const MAX_NODES: u32 = 128;
+/// The most nodes on the fast path, which scans them for every request.
+const MAX_NODES_FAST_PATH: u32 = 16;
+/// The mean number of arrivals in one slot of the timing wheels on the fast path. Longer slots are
+/// opened less often but take longer to sort.
+const ARRIVALS_PER_SLOT_FAST_PATH: f64 = 8.0;
+/// The mean number of arrivals in one slot in the general loop, where a request has more messages.
+const ARRIVALS_PER_SLOT: f64 = 5.0;
+
+/// Whether the fleet is small enough for the event loop and uses only features that it supports.
+pub fn supports(scenario: &Scenario, setup: &Setup) -> bool {
+    setup.plan.nodes.is_empty()
+        && setup.plan.links.is_empty()
+        && !setup.needs.messages()
+        && !trace::is_needed(setup)
+        && setup.nodes <= MAX_NODES
+        && scenario.arrivals_per_s() * seconds(setup.ticks.tick_ns) < MAX_ARRIVALS_PER_TICK
+}
+
+/// Whether the event loop can use its fast path, provided that the request rules allow it.
+/// Attempts must arrive in the order of sending, at servers that have no events of their own.
+pub fn supports_fast_path(scenario: &Scenario, setup: &Setup) -> bool {
+    !setup.all_need_events
+        && !scenario.needs_events(&setup.policy)
+        && setup.node_server.constant_ns().is_some()
+        && setup.nodes <= MAX_NODES_FAST_PATH
+}
+
+/// The state of the event loop between its steps.
+#[derive(Resource, Debug)]
+pub struct EventLoop {
+    /// No event and no control step comes before this time [ns].
+    pub next_ns: Nanos,
+    /// On the fast path: attempts that arrive after the next control step, with their arrival
+    /// times [ns], in order.
+    pub sent: VecDeque<(Nanos, Dispatch)>,
+    /// The slot of the timing wheels after the one that is open.
+    next_slot: u64,
+    /// The shortest network delay [ns].
+    min_delay_ns: Nanos,
+    /// How far the servers may run ahead of the nodes [ns].
+    lookahead_ns: Nanos,
+    /// The earliest wakeup of any node [ns], and that node.
+    next_wakeup: (Nanos, u32),
+    /// Requests from the calling tier in order of arrival, each with its node.
+    calls: VecDeque<(Arrival, u32)>,
+    freshness: Freshness,
+}
+
+impl EventLoop {
+    /// Creates the event loop, and changes `setup.ticks` to the slot length of the timing wheels.
+    /// A slot holds several requests, so a message can arrive in the slot in which it was sent.
+    pub fn new(scenario: &Scenario, setup: &mut Setup) -> Self {
+        let arrivals =
+            if setup.needs_general_loop { ARRIVALS_PER_SLOT } else { ARRIVALS_PER_SLOT_FAST_PATH };
+        let slot_ns = (arrivals * 1e9 / scenario.arrivals_per_s()) as Nanos;
+        setup.fleet.ticks = Ticks::new(slot_ns.clamp(1, TICK_NS_MAX), setup.ticks.quantum_ns);
+        let min_delay_ns = scenario.engine.tick_ns;
+        Self {
+            next_ns: 0,
+            sent: VecDeque::new(),
+            next_slot: 0,
+            min_delay_ns,
+            // An overload crash triggers a control step, and no server may be past it by then.
+            lookahead_ns: if setup.can_break_down() { 0 } else { min_delay_ns },
+            next_wakeup: (0, 0),
+            calls: VecDeque::new(),
+            freshness: Freshness::on_boundary(setup, 0),
+        }
+    }
+
+    /// Queues a request from the calling tier for `node`.
+    pub fn push_call(&mut self, node: u32, call: Arrival) {
+        let order = |call: &Arrival| (call.at_ns, call.session, call.demand);
+        if self.calls.back().is_none_or(|(last, _)| order(last) < order(&call)) {
+            return self.calls.push_back((call, node));
+        }
+        let position = self.calls.partition_point(|(other, _)| order(other) < order(&call));
+        self.calls.insert(position, (call, node));
+    }
+
+    /// Records that `node` has work to do at `at_ns`.
+    pub fn wake_node(&mut self, node: u32, at_ns: Nanos) {
+        if at_ns < self.next_wakeup.0 {
+            self.next_wakeup = (at_ns, node);
+        }
+    }
+
+    /// Takes the wakeup or the call that is due at `at_ns`, and returns it with its node.
+    #[inline]
+    fn take_wakeup_or_call(&mut self, at_ns: Nanos) -> (u32, NodeEvent) {
+        match self.calls.pop_front_if(|_| at_ns < self.next_wakeup.0) {
+            Some((call, node)) => (node, NodeEvent::Call(call)),
+            None => (self.next_wakeup.1, NodeEvent::Wakeup),
+        }
+    }
+}
+
+type ShardData = (&'static mut Servers, &'static mut Responses, &'static mut Heartbeats);
+type RequestData = (
+    &'static mut NextWakeup,
+    &'static mut View,
+    &'static mut SelectionIndex,
+    &'static mut Traffic,
+    &'static mut InFlight,
+    &'static mut HealthRules,
+    &'static mut NodeStreams,
+    &'static mut NodeCounters,
+);
+type PeerData = (
+    &'static mut GossipState,
+    &'static mut Cluster,
+    &'static mut PeerInbox,
+    &'static mut PeerOutbox,
+);
+
+/// Everything that the event loop fetches from the world.
+#[derive(SystemParam)]
+pub struct EventLoopParams<'w, 's> {
+    setup: ResMut<'w, Setup>,
+    clock: ResMut<'w, Clock>,
+    next_due: ResMut<'w, NextDue>,
+    event_loop: ResMut<'w, EventLoop>,
+    workers: ResMut<'w, Workers>,
+    links: Res<'w, Links>,
+    statuses: ResMut<'w, NodeStatuses>,
+    actual: ResMut<'w, ActualState>,
+    faults: ResMut<'w, ServerFaults>,
+    cookies: ResMut<'w, LastServers>,
+    oracle: ResMut<'w, OracleState>,
+    recorders: ResMut<'w, Recorders>,
+    shards: Query<'w, 's, ShardData>,
+    nodes: Query<'w, 's, (RequestData, PeerData)>,
+}
+
+/// A fleet that the event loop has borrowed: its resources, and its components as slices.
+pub struct EventLoopFleet<'w> {
+    pub setup: &'w mut Setup,
+    pub clock: &'w mut Clock,
+    pub next_due: &'w mut NextDue,
+    pub event_loop: &'w mut EventLoop,
+    pub workers: &'w mut Workers,
+    links: &'w Links,
+    statuses: &'w mut NodeStatuses,
+    actual: &'w mut ActualState,
+    faults: &'w mut ServerFaults,
+    cookies: &'w mut LastServers,
+    oracle: &'w mut OracleState,
+    recorders: &'w mut Recorders,
+
+    pub servers: &'w mut [Servers],
+    responses: &'w mut [Responses],
+    heartbeats: &'w mut [Heartbeats],
+
+    pub wakeups: &'w mut [NextWakeup],
+    views: &'w mut [View],
+    indexes: &'w mut [SelectionIndex],
+    pub traffic: &'w mut [Traffic],
+    pub in_flight: &'w mut [InFlight],
+    health: &'w mut [HealthRules],
+    streams: &'w mut [NodeStreams],
+    counters: &'w mut [NodeCounters],
+    gossip: &'w mut [GossipState],
+    clusters: &'w mut [Cluster],
+    inboxes: &'w mut [PeerInbox],
+    outboxes: &'w mut [PeerOutbox],
+}
+
+impl<'w> EventLoopFleet<'w> {
+    pub fn new(params: EventLoopParams<'w, '_>) -> Self {
+        let (servers, responses, heartbeats) = columns(params.shards);
+        let (
+            (wakeups, views, indexes, traffic, in_flight, health, streams, counters),
+            (gossip, clusters, inboxes, outboxes),
+        ) = columns(params.nodes);
+        Self {
+            setup: params.setup.into_inner(),
+            clock: params.clock.into_inner(),
+            next_due: params.next_due.into_inner(),
+            event_loop: params.event_loop.into_inner(),
+            workers: params.workers.into_inner(),
+            links: params.links.into_inner(),
+            statuses: params.statuses.into_inner(),
+            actual: params.actual.into_inner(),
+            faults: params.faults.into_inner(),
+            cookies: params.cookies.into_inner(),
+            oracle: params.oracle.into_inner(),
+            recorders: params.recorders.into_inner(),
+            servers,
+            responses,
+            heartbeats,
+            wakeups,
+            views,
+            indexes,
+            traffic,
+            in_flight,
+            health,
+            streams,
+            counters,
+            gossip,
+            clusters,
+            inboxes,
+            outboxes,
+        }
+    }
+
+    /// Does what the control schedule does, if it is due.
+    pub fn run_control(&mut self) {
+        if !self.clock.control_is_due {
+            return;
+        }
+        let (quantum, serial) = (self.clock.quantum, &Parallelism::SINGLE_THREAD);
+        if server_faults::is_needed(self.setup) {
+            let shards = (&mut *self.servers, &mut *self.responses, &mut *self.heartbeats);
+            let next = server_faults::change_servers(self.setup, quantum, self.faults, shards);
+            self.next_due.control_at(next);
+        }
+        let (setup, clock, links) = (&*self.setup, &*self.clock, self.links);
+        if sessions::is_needed(setup) {
+            sessions::update_cookies(setup, self.cookies, (self.in_flight, self.counters));
+        }
+        if node_faults::is_needed(setup) {
+            let nodes =
+                (&mut *self.views, &mut *self.health, &mut *self.gossip, &mut *self.wakeups);
+            node_faults::update_subsets(setup, quantum, nodes);
+        }
+        self.next_due.control_at(heartbeat::send_heartbeats(
+            setup,
+            quantum,
+            serial,
+            (self.servers, self.responses, self.heartbeats),
+        ));
+        self.next_due.control_at(merge::merge_heartbeats(
+            setup,
+            clock,
+            links,
+            self.statuses,
+            serial,
+            self.heartbeats,
+            (self.views, self.indexes, self.gossip, self.counters),
+        ));
+        if gossip::is_needed(setup) {
+            self.next_due.gossip_at(gossip::exchange_messages(
+                setup,
+                quantum,
+                links,
+                self.statuses,
+                serial,
+                (
+                    self.views,
+                    self.indexes,
+                    self.gossip,
+                    self.clusters,
+                    self.inboxes,
+                    self.outboxes,
+                    self.counters,
+                ),
+            ));
+        }
+        if oracle::is_needed(setup) {
+            self.next_due.control_at(oracle::reveal_servers(
+                setup,
+                quantum,
+                serial,
+                self.oracle,
+                self.servers,
+                (self.views, self.indexes),
+            ));
+        }
+        self.next_due.control_at(health::apply_health_rules(
+            setup,
+            quantum,
+            links,
+            serial,
+            self.actual,
+            self.workers,
+            self.servers,
+            (self.health, self.views, self.indexes, self.gossip, self.wakeups),
+        ));
+        self.next_due.control_at(sampling::record_samples(
+            setup,
+            clock,
+            Some(self.event_loop),
+            self.statuses,
+            self.workers,
+            self.recorders,
+            (self.servers, self.responses),
+            (self.views, self.in_flight, self.clusters, self.counters),
+        ));
+    }
+
+    /// Moves the clock to the next control step. Returns false if the run has ended.
+    pub fn advance_clock(&mut self) -> bool {
+        self.clock.advance(self.setup, self.next_due, self.counters);
+        !self.clock.is_finished
+    }
+}

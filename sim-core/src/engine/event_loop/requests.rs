@@ -1,0 +1,192 @@
+//! The request events of the event loop, in place of the request schedule.
+//!
+//! Messages wait in the same timing wheels as with the schedules. Servers run ahead of the nodes by
+//! the shortest network delay, so most attempts are served right after they are sent.
+
+use super::EventLoopFleet;
+use crate::base::time::Nanos;
+use crate::engine::systems::selection::single_event::{self, NodeEvent};
+use crate::engine::systems::selection::{Nodes, Shared};
+use crate::messages::{Dispatch, Responses};
+use crate::node::traffic::Traffic;
+
+impl EventLoopFleet<'_> {
+    /// Processes the request events before the next control step.
+    ///
+    /// In a multi-tier run, it also stops at `until_ns`, from when on another fleet can affect this
+    /// one, and one network delay after it has produced a message for another fleet.
+    pub fn run_requests(&mut self, until_ns: Nanos) {
+        if self.setup.needs_general_loop {
+            self.run_general_loop(until_ns);
+        } else {
+            self.run_fast_path();
+        }
+    }
+
+    /// Merges the events of servers and nodes in time order.
+    fn run_general_loop(&mut self, mut until_ns: Nanos) {
+        let mut nodes = Nodes::new((
+            self.wakeups,
+            self.views,
+            self.indexes,
+            self.traffic,
+            self.in_flight,
+            self.health,
+            self.streams,
+            self.counters,
+        ));
+        let (servers, responses) = (&mut self.servers[0], &mut self.responses[0]);
+        let (state, worker) = (&mut *self.event_loop, &mut self.workers.0[0]);
+        let (setup, clock, next_due) = (&*self.setup, &*self.clock, &mut *self.next_due);
+        let (ticks, links, cookies) = (setup.ticks, self.links, &*self.cookies);
+
+        until_ns = until_ns.min(clock.next_tick_ns(next_due));
+        // Makes a control step due on the boundary after `at_ns`, and returns its time.
+        let mut request_control = |at_ns: Nanos| {
+            next_due.control_at(clock.quantum_after(at_ns));
+            clock.next_tick_ns(next_due)
+        };
+        // No server may be past the end of the run when the last request triggers it.
+        let may_end = setup.calls_its_end() && clock.now_ns() >= setup.window_end_ns;
+        let lookahead_ns = if may_end { 0 } else { state.lookahead_ns };
+        loop {
+            let end_ns = ticks.start_ns(state.next_slot);
+            let start_ns = end_ns.wrapping_sub(ticks.tick_ns);
+            let time_of =
+                |offset: Option<u32>| offset.map_or(Nanos::MAX, |ns| start_ns + Nanos::from(ns));
+            let next_response_ns = |responses: &mut Responses| {
+                time_of(responses.first().map(|first| first.moment.offset_ns(&ticks)))
+            };
+            let mut limit_ns = until_ns.min(end_ns);
+            let mut server_event_ns = time_of(servers.next_offset_ns());
+            let mut response_ns = next_response_ns(responses);
+            let next_ns = loop {
+                let outbox = &mut worker.outbox.by_shard[0];
+                let attempt_ns = time_of(outbox.first(Dispatch::precedes).map(|a| a.offset_ns));
+                let call_ns = state.calls.front().map_or(Nanos::MAX, |(call, _)| call.at_ns);
+                let server_ns = attempt_ns.min(server_event_ns);
+                let node_ns = response_ns.min(call_ns).min(state.next_wakeup.0);
+                if server_ns < limit_ns && server_ns < node_ns.saturating_add(lookahead_ns) {
+                    // A server's own event comes before a simultaneous attempt.
+                    let has_events = if attempt_ns < server_event_ns {
+                        servers.receive(setup, start_ns, &outbox.take_first(), responses)
+                    } else {
+                        servers.act(setup, start_ns, responses);
+                        true
+                    };
+                    response_ns = next_response_ns(responses);
+                    if !has_events {
+                        continue;
+                    }
+                    server_event_ns = time_of(servers.next_offset_ns());
+                    if servers.has_breakdowns() {
+                        until_ns = until_ns.min(request_control(server_ns));
+                    }
+                    if servers.calls().is_some_and(|calls| !calls.is_empty()) {
+                        until_ns = until_ns.min(server_ns + state.min_delay_ns);
+                    }
+                } else if node_ns < limit_ns {
+                    let (id, event) = if node_ns == response_ns {
+                        let response = responses.take_first();
+                        response_ns = next_response_ns(responses);
+                        (response.node, NodeEvent::Response(response))
+                    } else {
+                        state.take_wakeup_or_call(node_ns)
+                    };
+                    state.freshness.renew(setup, node_ns);
+                    let (freshness, responses) =
+                        (&state.freshness, std::slice::from_ref(responses));
+                    let shared = Shared { setup, start_ns, freshness, links, cookies, responses };
+                    let node = nodes.get(id as usize);
+                    if single_event::on_event(&shared, id, node, worker, node_ns, event)
+                        || may_end && nodes.counters[id as usize].is_done()
+                    {
+                        until_ns = until_ns.min(request_control(node_ns));
+                    }
+                    if matches!(event, NodeEvent::Wakeup) {
+                        state.next_wakeup = earliest(nodes.wakeups.iter().map(|w| w.requests_ns));
+                    } else {
+                        state.wake_node(id, nodes.wakeups[id as usize].requests_ns);
+                    }
+                    if !worker.ended.is_empty() {
+                        until_ns = until_ns.min(node_ns + state.min_delay_ns);
+                    }
+                } else {
+                    break server_ns.min(node_ns);
+                }
+                limit_ns = limit_ns.min(until_ns);
+            };
+            if end_ns >= until_ns {
+                state.next_ns = next_ns.min(end_ns).min(clock.next_tick_ns(next_due));
+                return;
+            }
+            worker.outbox.by_shard[0].open(state.next_slot);
+            servers.open(state.next_slot);
+            responses.open_for_single(state.next_slot);
+            state.next_slot += 1;
+        }
+    }
+
+    /// Alternates between responses and arrivals. Attempts reach the servers in the order of
+    /// sending, and a server computes the response on admission, so only nodes have events.
+    fn run_fast_path(&mut self) {
+        let nodes = &mut Nodes::new((
+            self.wakeups,
+            self.views,
+            self.indexes,
+            self.traffic,
+            self.in_flight,
+            self.health,
+            self.streams,
+            self.counters,
+        ));
+        let (servers, responses) = (&mut self.servers[0], &mut self.responses[0]);
+        let (state, worker) = (&mut *self.event_loop, &mut self.workers.0[0]);
+        let (setup, links, cookies) = (&*self.setup, self.links, &*self.cookies);
+
+        let until_ns = self.clock.next_tick_ns(self.next_due);
+        while let Some((at_ns, attempt)) = state.sent.pop_front_if(|(at_ns, _)| *at_ns < until_ns) {
+            servers.receive_plain(setup, at_ns, &attempt, responses);
+        }
+        let mut end_ns = setup.ticks.start_ns(state.next_slot);
+        loop {
+            let (arrival_ns, id) = earliest(nodes.traffic.iter().map(Traffic::next_ns));
+            // The node must see all responses up to the arrival before it selects a server.
+            let last_ns = arrival_ns.min(until_ns - 1);
+            loop {
+                let (start_ns, freshness) =
+                    (end_ns.wrapping_sub(setup.ticks.tick_ns), &state.freshness);
+                let shared = Shared { setup, start_ns, freshness, links, cookies, responses: &[] };
+                while let Some(first) = responses.first()
+                    && start_ns + Nanos::from(first.moment.offset_ns(&setup.ticks)) <= last_ns
+                {
+                    single_event::on_response_fast(&shared, nodes, worker, &responses.take_first());
+                }
+                if last_ns < end_ns {
+                    break;
+                }
+                responses.open_for_single(state.next_slot);
+                state.next_slot += 1;
+                end_ns += setup.ticks.tick_ns;
+            }
+            if arrival_ns >= until_ns {
+                return;
+            }
+            state.freshness.renew(setup, arrival_ns);
+            let freshness = &state.freshness;
+            let shared = Shared { setup, start_ns: 0, freshness, links, cookies, responses: &[] };
+            match single_event::on_arrival_fast(&shared, nodes, worker, id) {
+                Some((at_ns, attempt)) if at_ns < until_ns => {
+                    servers.receive_plain(setup, at_ns, &attempt, responses);
+                }
+                later => state.sent.extend(later),
+            }
+        }
+    }
+}
+
+/// The earliest of the times of all nodes [ns], and the first node that has it.
+#[inline]
+fn earliest(times_ns: impl Iterator<Item = Nanos>) -> (Nanos, u32) {
+    times_ns.zip(0..).fold((Nanos::MAX, 0), |best, next| if next.0 < best.0 { next } else { best })
+}

@@ -1,0 +1,68 @@
+//! How long it takes until all nodes know that a node has joined or left.
+//!
+//! A change is known once every live node has known it at some time since. It is missed if the same node changes again, or
+//! the run ends, before that.
+
+use crate::config::setup::Setup;
+use crate::model::result::MembershipResult;
+use crate::node::member::Cluster;
+use crate::node::roster::{MembershipChange, NodeStatuses};
+
+#[derive(Clone, Debug, Default)]
+pub struct Agreement {
+    /// Changes that are not known yet. All nodes before this one have known them.
+    pending: Vec<(MembershipChange, u32)>,
+    result: MembershipResult,
+}
+
+impl Agreement {
+    pub fn expect(&mut self, new: MembershipChange) {
+        self.pending.retain(|(change, _)| {
+            let is_overtaken = change.node == new.node;
+            self.result.changes_missed += u64::from(is_overtaken && !change.is_first);
+            !is_overtaken
+        });
+        self.pending.push((new, 0));
+    }
+
+    pub fn update(
+        &mut self,
+        setup: &Setup,
+        quantum: u64,
+        roster: &NodeStatuses,
+        nodes: &[Cluster],
+    ) {
+        let Self { pending, result } = self;
+        let is_forming =
+            |pending: &[(MembershipChange, u32)]| pending.iter().any(|(change, _)| change.is_first);
+        let was_forming = is_forming(pending);
+        pending.retain_mut(|(change, observer)| {
+            let MembershipChange { node, is_here, quantum: since, is_first } = *change;
+            let knows = |observer: u32| {
+                observer == node
+                    || !roster.is_up(observer)
+                    || nodes[observer as usize].takes_for_live(node) == is_here
+            };
+            while *observer < setup.nodes && knows(*observer) {
+                *observer += 1;
+            }
+            let is_known = *observer == setup.nodes;
+            if is_known && !is_first {
+                let took_ns = (quantum - since) * setup.ticks.quantum_ns;
+                result.changes_known += 1;
+                result.known_sum_ns += u128::from(took_ns);
+                result.known_max_ns = result.known_max_ns.max(took_ns);
+            }
+            !is_known
+        });
+        if was_forming && !is_forming(pending) {
+            result.formed_ns = Some(quantum * setup.ticks.quantum_ns);
+        }
+    }
+
+    pub fn finish(mut self) -> MembershipResult {
+        let missed = self.pending.iter().filter(|(change, _)| !change.is_first).count();
+        self.result.changes_missed += missed as u64;
+        self.result
+    }
+}

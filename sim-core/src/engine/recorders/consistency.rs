@@ -1,0 +1,131 @@
+//! How much the views of the nodes differ, and how long a heartbeat takes to reach all nodes.
+//!
+//! *Divergence.* Each sample compares pairs of nodes: for how many of the sampled servers do they know different versions?
+//!
+//! *Convergence.* Each sample begins to watch a few servers. The time goes from the boundary on which a node first knows a
+//! newer version than any node knew before, until every live node has known it or a newer one. Versions only rise, so a
+//! watch goes through the nodes once, and costs nothing while the server sends no heartbeat.
+
+use super::SamplePlan;
+use crate::config::setup::Setup;
+use crate::model::result::{Bin, ConsistencyResult};
+use crate::policy::view::View;
+
+/// Most nodes compared in pairs.
+const COMPARED_NODES: usize = 32;
+/// Servers to watch per sample.
+const WATCHES: u32 = 2;
+/// Most servers watched at the same time.
+const WATCHES_MAX: usize = 1_024;
+
+/// Instead of the version of an unknown server; above all real versions.
+const UNKNOWN: u32 = u32::MAX;
+
+#[derive(Clone, Debug, Default)]
+pub struct Consistency {
+    result: ConsistencyResult,
+    watches: Vec<Watch>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Watch {
+    server: u32,
+    /// Newest version that a node knew when the watch began.
+    above: u32,
+    /// The first newer version, and the quantum in which a node first knew it.
+    change: Option<(u32, u64)>,
+    /// All nodes before this one have known it.
+    node: usize,
+}
+
+impl Consistency {
+    pub(super) fn compare(
+        &mut self,
+        views: &[&View],
+        plan: &SamplePlan,
+        in_window: bool,
+        bin: &mut Bin,
+    ) {
+        let stride = views.len().div_ceil(COMPARED_NODES).max(1);
+        let versions = |view: &&View| -> Vec<u32> {
+            plan.servers.iter().map(|&server| view.held(server).unwrap_or(UNKNOWN)).collect()
+        };
+        let versions: Vec<Vec<u32>> = views.iter().step_by(stride).map(versions).collect();
+        for (i, one) in versions.iter().enumerate() {
+            for other in &versions[..i] {
+                // Without branches, so that the compiler uses vector instructions.
+                let (mut both, mut differ) = (0_u32, 0_u32);
+                for (&one, &other) in one.iter().zip(other) {
+                    let known = u32::from(one != UNKNOWN) & u32::from(other != UNKNOWN);
+                    both += known;
+                    differ += known & u32::from(one != other);
+                }
+                let (servers, differs) = (u64::from(both), u64::from(differ));
+                bin.view_compared += servers;
+                bin.view_divergent += differs;
+                if in_window && servers > 0 {
+                    let result = &mut self.result;
+                    result.compared += servers;
+                    result.divergent += differs;
+                    let ppm = differs * 1_000_000 / servers;
+                    result.divergence_max_ppm = result.divergence_max_ppm.max(ppm);
+                }
+            }
+        }
+    }
+
+    /// Begins to watch a few servers. `held(node, server)`: the version that a node knows; `None` if it is down or does not
+    /// know the server.
+    pub fn watch(&mut self, setup: &Setup, quantum: u64, held: impl Fn(usize, u32) -> Option<u32>) {
+        if setup.nodes < 2 || !setup.has_reports {
+            return;
+        }
+        for i in 0..WATCHES.min(setup.planned) {
+            let sample = quantum / setup.sample_quanta;
+            let step = u64::from(setup.planned / WATCHES).max(1);
+            let server = ((sample + u64::from(i) * step) % u64::from(setup.planned)) as u32;
+            let above = (0..setup.nodes as usize).filter_map(|node| held(node, server)).max();
+            if let Some(above) = above.filter(|_| self.watches.len() < WATCHES_MAX) {
+                self.watches.push(Watch { server, above, change: None, node: 0 });
+            }
+        }
+    }
+
+    /// `newest(server)`: the version of its newest heartbeat. Control runs have newer ones.
+    pub fn update(
+        &mut self,
+        setup: &Setup,
+        quantum: u64,
+        newest: impl Fn(u32) -> u32,
+        held: impl Fn(usize, u32) -> Option<u32>,
+    ) {
+        let Self { watches, result } = self;
+        let nodes = setup.nodes as usize;
+        watches.retain_mut(|watch| {
+            if watch.change.is_none() {
+                if !setup.reports.oracle && newest(watch.server) <= watch.above {
+                    return true;
+                }
+                let known = (0..nodes).filter_map(|node| held(node, watch.server));
+                let first = known.filter(|&version| version > watch.above).min();
+                watch.change = first.map(|version| (version, quantum));
+            }
+            let Some((version, since)) = watch.change else { return true };
+            while watch.node < nodes
+                && held(watch.node, watch.server).is_none_or(|held| held >= version)
+            {
+                watch.node += 1;
+            }
+            if watch.node < nodes {
+                return true;
+            }
+            result.convergence.record((quantum - since) * setup.ticks.quantum_ns);
+            false
+        });
+    }
+
+    pub fn finish(self) -> ConsistencyResult {
+        let unfinished = self.watches.iter().filter(|watch| watch.change.is_some()).count();
+        ConsistencyResult { unfinished: unfinished as u64, ..self.result }
+    }
+}

@@ -1,0 +1,110 @@
+//! Frames: the state of every server at the end of each interval, and what happened in it.
+
+use std::collections::VecDeque;
+
+use crate::base::ids::ServerId;
+use crate::base::latency_table::bucket_of;
+use crate::base::time::{Nanos, SECOND};
+use crate::config::setup::Setup;
+use crate::messages::to_node;
+use crate::model::result::{Condition, Counts, Frame, ServerFrame};
+use crate::node::counters::{NodeCounters, RecentTable};
+use crate::node::requests::InFlight;
+use crate::policy::view::View;
+use crate::server::{Servers, Snapshot};
+
+#[derive(Clone, Debug)]
+pub struct FrameRecorder {
+    /// Length of an interval [quanta].
+    pub quanta: u64,
+    start_ns: Nanos,
+    /// The request counts at the start of the interval.
+    counts: Counts,
+    /// Attempts that each server had received at the start of the interval (modulo 2^32).
+    arrivals: Vec<u32>,
+    /// The cumulative latencies at the end of each interval of the last second.
+    latencies: VecDeque<RecentTable>,
+    /// The number of intervals that cover one second.
+    intervals: usize,
+}
+
+impl FrameRecorder {
+    /// `interval_ns` must be a multiple of the quantum.
+    pub fn new(setup: &Setup, interval_ns: Nanos) -> Self {
+        let quanta = interval_ns / setup.ticks.quantum_ns;
+        assert!(quanta > 0, "a frame is at least a quantum long");
+        Self {
+            quanta,
+            start_ns: 0,
+            counts: Counts::default(),
+            arrivals: vec![0; setup.servers as usize],
+            latencies: VecDeque::new(),
+            intervals: SECOND.div_ceil(interval_ns) as usize,
+        }
+    }
+
+    /// Ends an interval and returns its frame. `latencies` has all requests that have ended since
+    /// the run began. `sent` has the node and arrival time of the open requests that no node holds.
+    pub fn record(
+        &mut self,
+        setup: &Setup,
+        now_ns: Nanos,
+        latencies: &RecentTable,
+        shards: &mut [Servers],
+        (views, in_flight, counters): (&[View], &[InFlight], &[NodeCounters]),
+        sent: &[(u32, Nanos)],
+    ) -> Frame {
+        let mut servers = Vec::with_capacity(self.arrivals.len());
+        for shard in shards {
+            for index in 0..shard.len {
+                let Snapshot { active, waiting, .. } = shard.snapshot(setup, index, now_ns);
+                let condition = shard.condition(index as usize);
+                let server = ServerId(shard.first + index);
+                let awaited = || views.iter().map(|view| view.states[server].own).sum();
+                let arrivals = shard.arrivals(index as usize);
+                let before = std::mem::replace(&mut self.arrivals[server.index()], arrivals);
+                servers.push(ServerFrame {
+                    active,
+                    waiting,
+                    hanging: if condition == Condition::Hanging { awaited() } else { 0 },
+                    picks: arrivals.wrapping_sub(before),
+                    condition,
+                });
+            }
+        }
+        let latencies = self.last_second(now_ns, latencies, in_flight, sent);
+        let mut counts = Counts::default();
+        counters.iter().flat_map(|node| &node.counts).for_each(|part| counts.add(part));
+        Frame {
+            start_ns: std::mem::replace(&mut self.start_ns, now_ns),
+            counts: counts.since(&std::mem::replace(&mut self.counts, counts)),
+            queued: in_flight.iter().map(|node| node.waiting.requests.len() as u64).sum(),
+            latency_p50_ns: latencies.quantile_ns(0.5),
+            latency_p99_ns: latencies.quantile_ns(0.99),
+            servers,
+        }
+    }
+
+    /// The latencies of the requests that ended in the last second. Requests that were open for the
+    /// whole second count with their latency so far, so that a stall is visible.
+    fn last_second(
+        &mut self,
+        now_ns: Nanos,
+        latencies: &RecentTable,
+        in_flight: &[InFlight],
+        sent: &[(u32, Nanos)],
+    ) -> RecentTable {
+        self.latencies.push_back(latencies.clone());
+        let is_full = self.latencies.len() > self.intervals;
+        let before = self.latencies.pop_front_if(|_| is_full).unwrap_or_default();
+        let mut latencies = latencies.since(&before);
+        for (id, node) in (0..).zip(in_flight) {
+            let arrivals = node.arrivals(to_node(sent, id, |sent| sent.0));
+            arrivals
+                .map(|arrived_ns| now_ns - arrived_ns)
+                .filter(|&ns| ns >= SECOND)
+                .for_each(|ns| latencies.record(bucket_of(ns)));
+        }
+        latencies
+    }
+}

@@ -1,0 +1,187 @@
+//! Records metrics over time. Only a bounded sample of the views is inspected, so the cost does not
+//! grow with nodes times servers.
+
+mod agreement;
+mod consistency;
+mod frames;
+mod spread;
+
+use bevy_ecs::prelude::Resource;
+
+use crate::base::ids::ServerId;
+use crate::base::time::Nanos;
+use crate::config::setup::Setup;
+use crate::model::result::{Bin, RunResult};
+use crate::node::counters::{NodeCounters, RecentTable};
+use crate::node::member::Cluster;
+use crate::node::roster::NodeStatuses;
+use crate::policy::view::barred::Reasons;
+use crate::policy::view::{Freshness, View};
+use crate::server::Snapshot;
+
+use agreement::Agreement;
+use consistency::Consistency;
+pub use frames::FrameRecorder;
+
+/// The approximate number of (node, server) pairs in one sample of the views.
+const VIEW_SAMPLES: u32 = 4_096;
+
+/// The state of one node when a sample is taken.
+#[derive(Clone, Copy)]
+pub struct NodeSample<'a> {
+    pub view: &'a View,
+    pub cluster: &'a Cluster,
+    pub counters: &'a NodeCounters,
+    /// The number of requests that wait at the node.
+    pub queued: usize,
+}
+
+/// The result so far, and the state of the measurements that are in progress.
+#[derive(Resource, Clone, Debug, Default)]
+pub struct Recorders {
+    pub result: RunResult,
+    /// Sums up to the last sample of the time series.
+    totals: Bin,
+    /// The latencies up to the last sample.
+    latencies: RecentTable,
+    pub consistency: Consistency,
+    pub agreement: Agreement,
+    /// `None` unless the caller asked for frames.
+    pub frames: Option<FrameRecorder>,
+    /// Largest share of one server in a heartbeat interval since the last sample [millionths].
+    herd_max_ppm: u64,
+}
+
+impl Recorders {
+    /// Records one heartbeat interval, in which the busiest server got `most` of `total` attempts.
+    pub fn record_herding(&mut self, setup: &Setup, at_ns: Nanos, most: u32, total: u64) {
+        let Some(share_ppm) = (u64::from(most) * 1_000_000).checked_div(total) else { return };
+        self.herd_max_ppm = self.herd_max_ppm.max(share_ppm);
+        if at_ns > setup.window_start_ns && at_ns <= setup.window_end_ns {
+            self.result.herd_sum_ppm += share_ppm;
+            self.result.herd_intervals += 1;
+        }
+    }
+
+    /// Adds an interval to the time series. `latencies` has all requests that have ended since the
+    /// run began.
+    pub fn sample(
+        &mut self,
+        setup: &Setup,
+        quantum: u64,
+        servers: &[Snapshot],
+        nodes: &[NodeSample<'_>],
+        roster: &NodeStatuses,
+        latencies: &RecentTable,
+    ) {
+        let now_ns = quantum * setup.ticks.quantum_ns;
+        let in_window = now_ns >= setup.window_start_ns && now_ns <= setup.window_end_ns;
+        let mut bin = self.count(nodes);
+        let before = std::mem::replace(&mut self.latencies, latencies.clone());
+        bin.latency_p99_ns = latencies.since(&before).quantile_ns(0.99);
+        sample_servers(servers, &mut bin);
+        if in_window {
+            spread::record(servers, &mut self.result.spread);
+        }
+        let up = (0..).zip(nodes).filter(|&(id, _)| roster.is_up(id)).map(|(_, node)| node.cluster);
+        sample_members(setup, up, &mut bin);
+        let running = (0..).zip(nodes).filter(|&(id, _)| roster.is_running(id));
+        let views: Vec<&View> = running.map(|(_, node)| node.view).collect();
+        let plan = SamplePlan::new(setup, quantum);
+        self.consistency.compare(&views, &plan, in_window, &mut bin);
+        let oldest_live = Freshness::on_boundary(setup, quantum).oldest_live(now_ns);
+        for (view, server) in plan.known(&views) {
+            let Snapshot { active, waiting, .. } = servers[server.index()];
+            let state = &view.states[server];
+            // In the future if the clock of the server is fast.
+            let sent_ns = u64::from(view.stamp(server)).saturating_mul(setup.ticks.quantum_ns);
+            let age_ns = now_ns.saturating_sub(sent_ns);
+            bin.view_age_sum_ns += u128::from(age_ns);
+            bin.view_error_sum += u64::from(view.load(state).abs_diff(active + waiting));
+            bin.view_available += u64::from(state.sent_quantum >= oldest_live);
+            bin.view_samples += 1;
+            if in_window {
+                self.result.view_age.record(age_ns);
+            }
+        }
+        if in_window {
+            self.result.view_error_sum += bin.view_error_sum;
+            self.result.view_samples += bin.view_samples;
+        }
+        self.result.series.push(bin);
+    }
+
+    /// What the nodes have counted since the last sample.
+    fn count(&mut self, nodes: &[NodeSample<'_>]) -> Bin {
+        let mut totals = Bin::default();
+        for NodeSample { counters, .. } in nodes {
+            counters.counts.iter().for_each(|counts| totals.counts.add(counts));
+            totals.dispatched += counters.dispatched;
+            totals.latency_sum_ns += counters.latency_sum_ns.iter().sum::<u128>();
+            totals.reports += counters.reports;
+            totals.notes += counters.probes + counters.notes;
+            totals.peer_messages += counters.peer_messages;
+            totals.peer_bytes += counters.peer_bytes;
+        }
+        let before = std::mem::replace(&mut self.totals, totals);
+        Bin {
+            counts: totals.counts.since(&before.counts),
+            dispatched: totals.dispatched - before.dispatched,
+            latency_sum_ns: totals.latency_sum_ns - before.latency_sum_ns,
+            reports: totals.reports - before.reports,
+            notes: totals.notes - before.notes,
+            peer_messages: totals.peer_messages - before.peer_messages,
+            peer_bytes: totals.peer_bytes - before.peer_bytes,
+            queued: nodes.iter().map(|node| node.queued as u64).sum(),
+            herd_max_ppm: std::mem::take(&mut self.herd_max_ppm),
+            ..Bin::default()
+        }
+    }
+}
+
+fn sample_servers(servers: &[Snapshot], bin: &mut Bin) {
+    for server in servers {
+        bin.active += u64::from(server.active);
+        bin.waiting += u64::from(server.waiting);
+        bin.waiting_max = bin.waiting_max.max(server.waiting.into());
+        if server.takes_requests() {
+            bin.servers += 1;
+            bin.slots += u64::from(server.capacity);
+        }
+    }
+}
+
+/// Records how many members are known to the nodes that are `up`.
+fn sample_members<'a>(setup: &Setup, up: impl Iterator<Item = &'a Cluster> + Clone, bin: &mut Bin) {
+    let all = u64::from(setup.nodes);
+    let known = up.map(|cluster| cluster.peers().map_or(all, |peers| peers.len() as u64 + 1));
+    bin.nodes_up = known.clone().count() as u64;
+    bin.members_known = known.clone().sum();
+    bin.members_known_min = known.min().unwrap_or(0);
+}
+
+/// Sampled views: every `stride`-th server at every `node_stride`-th node. The first server changes from sample to sample.
+/// Servers that an autoscaler adds are left out.
+struct SamplePlan {
+    servers: Vec<ServerId>,
+    node_stride: usize,
+}
+
+impl SamplePlan {
+    fn new(setup: &Setup, quantum: u64) -> Self {
+        let servers_per_node = (VIEW_SAMPLES / setup.nodes).clamp(16, 256);
+        let stride = setup.planned.div_ceil(servers_per_node);
+        let first = ((quantum / setup.sample_quanta) % u64::from(stride)) as u32;
+        Self {
+            servers: (first..setup.planned).step_by(stride as usize).map(ServerId).collect(),
+            node_stride: setup.nodes.div_ceil(VIEW_SAMPLES / servers_per_node) as usize,
+        }
+    }
+
+    /// The sampled views, each with the servers that it knows.
+    fn known<'a>(&'a self, views: &'a [&View]) -> impl Iterator<Item = (&'a View, ServerId)> {
+        let views = views.iter().step_by(self.node_stride);
+        let pairs = views.flat_map(|view| self.servers.iter().map(move |&server| (*view, server)));
+        pairs.filter(|(view, server)| !view.reasons(*server).has(Reasons::UNKNOWN))
+    }
+}

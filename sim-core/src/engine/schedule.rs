@@ -1,0 +1,254 @@
+//! The two schedules, and the order of the systems in them.
+//!
+//! A tick is no longer than the shortest network delay, so a message always arrives in a later
+//! tick than the one in which it was sent. Within a tick, each shard and each node can therefore
+//! process its own events in time order, independently of the others and on any thread.
+//!
+//! Each tick runs [`Control`] if it is due, then [`Requests`], then [`advance_clock`], which skips
+//! the ticks in which nothing happens.
+//!
+//! Systems run one after the other, since each consumes what the previous one produced. The
+//! parallelism is inside the systems, over shards and nodes. A system for a feature that the
+//! scenario does not use is left out of its schedule, which is cheaper than a run condition.
+
+use bevy_ecs::prelude::*;
+use bevy_ecs::schedule::{LogLevel, ScheduleBuildSettings, ScheduleLabel};
+use bevy_ecs::system::BoxedSystem;
+
+use super::resources::{Clock, Setup};
+use super::systems::advance_clock::advance_clock;
+use super::systems::{
+    completion, failover, gossip, health, heartbeat, merge, node_faults, oracle, sampling,
+    selection, server_faults, sessions, trace,
+};
+
+/// The schedule that updates what the nodes know. It runs on quantum boundaries, when it is due.
+#[derive(ScheduleLabel, Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Control;
+
+/// The schedule that moves requests. It runs in every tick that can contain a request event.
+#[derive(ScheduleLabel, Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Requests;
+
+/// A position in a schedule. Each phase holds the system of the same name, or is empty.
+#[derive(SystemSet, Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Phase {
+    /// Servers crash, recover, slow down, join and leave.
+    ServerFaults,
+    /// Clients learn which server holds their session.
+    Sessions,
+    /// Nodes crash, recover, join and leave, and partitions begin and end.
+    NodeFaults,
+    /// Servers send heartbeats.
+    Heartbeat,
+    /// Nodes merge heartbeats into their views.
+    Merge,
+    /// Nodes exchange view updates and membership messages.
+    Gossip,
+    /// Nodes learn the true state of the servers, in runs with an oracle view.
+    Oracle,
+    /// Nodes send health checks, and eject and readmit servers.
+    Health,
+    /// Time series and frames are recorded.
+    Sampling,
+    /// Requests are read from a trace.
+    Trace,
+    /// Servers admit and complete attempts.
+    Completion,
+    /// Requests for a node that is down go to another node.
+    Failover,
+    /// Nodes process responses and select a server for each request.
+    Selection,
+}
+
+impl Phase {
+    /// The order of the [`Control`] schedule. The event loop calls its functions in the same order.
+    pub const CONTROL: [Self; 9] = [
+        Self::ServerFaults,
+        Self::Sessions,
+        Self::NodeFaults,
+        Self::Heartbeat,
+        Self::Merge,
+        Self::Gossip,
+        Self::Oracle,
+        Self::Health,
+        Self::Sampling,
+    ];
+
+    /// The order of the [`Requests`] schedule.
+    pub const REQUESTS: [Self; 4] =
+        [Self::Trace, Self::Completion, Self::Failover, Self::Selection];
+}
+
+/// Builds the [`Control`] schedule.
+fn control_schedule(setup: &Setup) -> Schedule {
+    let mut schedule = ordered_schedule(Control, &Phase::CONTROL);
+    schedule.add_systems((
+        heartbeat::heartbeat.in_set(Phase::Heartbeat),
+        merge::merge.in_set(Phase::Merge),
+        health::health.in_set(Phase::Health),
+        sampling::sampling.in_set(Phase::Sampling),
+    ));
+    if server_faults::is_needed(setup) {
+        schedule.add_systems(server_faults::server_faults.in_set(Phase::ServerFaults));
+    }
+    if sessions::is_needed(setup) {
+        schedule.add_systems(sessions::sessions.in_set(Phase::Sessions));
+    }
+    if node_faults::is_needed(setup) {
+        schedule.add_systems(node_faults::node_faults.in_set(Phase::NodeFaults));
+    }
+    if gossip::is_needed(setup) {
+        schedule.add_systems(gossip::gossip.in_set(Phase::Gossip));
+    }
+    if oracle::is_needed(setup) {
+        schedule.add_systems(oracle::oracle.in_set(Phase::Oracle));
+    }
+    schedule
+}
+
+/// Builds the [`Requests`] schedule.
+fn request_schedule(setup: &Setup) -> Schedule {
+    let mut schedule = ordered_schedule(Requests, &Phase::REQUESTS);
+    schedule.add_systems((
+        completion::completion.in_set(Phase::Completion),
+        selection::selection.in_set(Phase::Selection),
+    ));
+    if trace::is_needed(setup) {
+        schedule.add_systems(trace::trace.in_set(Phase::Trace));
+    }
+    if failover::is_needed(setup) {
+        schedule.add_systems(failover::failover.in_set(Phase::Failover));
+    }
+    schedule
+}
+
+/// An empty schedule that runs `phases` in order.
+///
+/// It fails to build if two systems have conflicting access and no order, because the results would
+/// then depend on the order that bevy happens to choose.
+fn ordered_schedule(label: impl ScheduleLabel, phases: &[Phase]) -> Schedule {
+    let mut schedule = Schedule::new(label);
+    for pair in phases.windows(2) {
+        schedule.configure_sets((pair[0], pair[1]).chain());
+    }
+    schedule.set_build_settings(ScheduleBuildSettings {
+        ambiguity_detection: LogLevel::Error,
+        ..ScheduleBuildSettings::default()
+    });
+    // No system uses `Commands`, so there is nothing to apply.
+    schedule.set_apply_final_deferred(false);
+    schedule
+}
+
+/// The schedules of one fleet. They may only be run on the world for which they were built.
+pub struct TickSchedules {
+    /// The [`Control`] schedule.
+    pub control: Schedule,
+    /// The [`Requests`] schedule.
+    pub requests: Schedule,
+    advance_clock: BoxedSystem,
+}
+
+impl TickSchedules {
+    /// Builds the schedules for a world from [`super::spawn::spawn_fleet`].
+    pub fn new(world: &mut World) -> Self {
+        let mut advance_clock = Box::new(IntoSystem::into_system(advance_clock));
+        advance_clock.initialize(world);
+        let setup = world.resource::<Setup>();
+        Self { control: control_schedule(setup), requests: request_schedule(setup), advance_clock }
+    }
+
+    /// Runs the schedules that are due in the current tick.
+    pub fn run_tick(&mut self, world: &mut World) {
+        let Clock { control_is_due, requests_are_due, .. } = *world.resource();
+        if control_is_due {
+            self.control.run(world);
+        }
+        if requests_are_due {
+            self.requests.run(world);
+        }
+    }
+
+    /// Moves to the next tick in which a schedule is due. Returns false if the run has ended.
+    ///
+    /// This is separate from [`Self::run_tick`] because, in a multi-tier run, another fleet can
+    /// still make an earlier tick due.
+    pub fn advance_clock(&mut self, world: &mut World) -> bool {
+        let outcome = self.advance_clock.run_without_applying_deferred((), world);
+        outcome.expect("the world has all resources");
+        !world.resource::<Clock>().is_finished
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bevy_ecs::schedule::{ScheduleBuildError, ScheduleBuildWarning};
+
+    use super::*;
+    use crate::engine::components::{Servers, View};
+    use crate::engine::simulation::Options;
+    use crate::engine::spawn::{Driver, spawn_fleet};
+    use crate::tests::{Recorded, fleet};
+
+    /// Scenario changes that need every optional system.
+    const ALL_FEATURES: &str = r#"nodes.count = 3
+        gossip = {}
+        view.oracle = true
+        workload.sessions = { count = 100 }
+        workload.arrivals = { trace = { file = "trace.csv" } }
+        faults = [{ at = "1s", crash.servers = "0..1" }, { at = "2s", node_crash.nodes = "0..1" }]"#;
+
+    fn build(changes: &str) -> (World, TickSchedules) {
+        let scenario = fleet(changes);
+        let trace = Box::new(Recorded(Vec::new().into_iter()));
+        let options = Options { trace: Some(trace), ..Options::default() };
+        let world = spawn_fleet(&scenario, Setup::new(&scenario, 0, 0), options, Driver::Schedules);
+        let mut world = world.expect("the trace is readable");
+        let schedules = TickSchedules::new(&mut world);
+        (world, schedules)
+    }
+
+    fn count_systems(changes: &str) -> [usize; 2] {
+        let (mut world, TickSchedules { control, requests, .. }) = build(changes);
+        [control, requests].map(|mut schedule| {
+            schedule.initialize(&mut world).expect("no ambiguity");
+            schedule.systems_len()
+        })
+    }
+
+    #[test]
+    fn schedules_with_every_system_have_no_ambiguity() {
+        assert_eq!(count_systems(ALL_FEATURES), [9, 4]);
+    }
+
+    #[test]
+    fn systems_that_a_scenario_does_not_need_are_left_out() {
+        assert_eq!(count_systems("nodes.count = 3"), [4, 2]);
+    }
+
+    #[test]
+    fn an_unordered_system_with_conflicting_access_is_an_error() {
+        fn read_views(_: Query<&View>) {}
+        let (mut world, TickSchedules { control, requests, .. }) = build("nodes.count = 3");
+        for mut schedule in [control, requests] {
+            let error = schedule.add_systems(read_views).initialize(&mut world).err();
+            let is_ambiguous = matches!(
+                error,
+                Some(ScheduleBuildError::Elevated(ScheduleBuildWarning::Ambiguity(_)))
+            );
+            assert!(is_ambiguous, "{error:?}");
+        }
+    }
+
+    /// A system that writes to all servers conflicts with any system that can read one.
+    #[test]
+    fn nodes_cannot_see_the_true_state_of_servers() {
+        fn write_servers(_: Query<&mut Servers>) {}
+        let (mut world, _) = build("nodes.count = 3");
+        let node_systems = (merge::merge, gossip::gossip, selection::selection).chain();
+        let mut schedule = ordered_schedule(Control, &[]);
+        schedule.add_systems((node_systems, write_servers));
+        schedule.initialize(&mut world).expect("no conflict");
+    }
+}

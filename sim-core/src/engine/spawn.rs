@@ -1,0 +1,142 @@
+//! Builds the world of a fleet at time 0: its shards, its nodes and its resources.
+
+use bevy_ecs::prelude::*;
+
+use super::autoscale::Autoscaler;
+use super::components::*;
+use super::event_loop::EventLoop;
+use super::recorders::FrameRecorder;
+use super::resources::*;
+use super::simulation::{Options, RunError};
+use crate::base::ids::NodeId;
+use crate::base::time::Nanos;
+use crate::base::timing_wheel::Wheel;
+use crate::config::Scenario;
+use crate::messages::{Dispatches, Inbox, ServiceTimes};
+use crate::node::clients::Clients;
+use crate::node::counters::WorkerBuffers;
+use crate::server::heartbeats;
+
+/// What runs a fleet. Both choices give the same result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Driver {
+    /// The bevy schedules, tick by tick.
+    Schedules,
+    /// The single-threaded event loop, which is faster for small fleets.
+    EventLoop,
+}
+
+/// Builds the world of one fleet. `setup` must have been derived from `scenario`.
+///
+/// # Errors
+/// The scenario replays a trace that is missing from `options` or cannot be read.
+pub fn spawn_fleet(
+    scenario: &Scenario,
+    mut setup: Setup,
+    options: Options,
+    driver: Driver,
+) -> Result<World, RunError> {
+    setup.fleet.places = heartbeats::places(&setup);
+    if let Some(trace) = &options.trace {
+        setup.fleet.parts.recorded = trace.prompts();
+    }
+    let mut world = World::new();
+    // The clock comes first, because the event loop changes the tick length in `setup`.
+    world.insert_resource(Clock::new(&setup));
+    let parallelism = match driver {
+        Driver::EventLoop => {
+            world.insert_resource(EventLoop::new(scenario, &mut setup));
+            Parallelism::SINGLE_THREAD
+        }
+        Driver::Schedules if options.always_parallel => {
+            Parallelism::forced(&setup, options.threads)
+        }
+        Driver::Schedules => Parallelism::plan(scenario, options.threads),
+    };
+
+    let shard_size = setup.servers.div_ceil(parallelism.shards as u32);
+    for first in (0..setup.servers).step_by(shard_size as usize) {
+        let len = shard_size.min(setup.servers - first);
+        world.spawn(shard(scenario, &setup, first, len));
+    }
+    let statuses = NodeStatuses::new(&setup);
+    for id in (0..setup.nodes).map(NodeId) {
+        world.spawn(node(scenario, &setup, &statuses, id));
+    }
+
+    let worker = |_| worker(scenario, &setup, shard_size, options.log);
+    world.insert_resource(Workers((0..parallelism.workers).map(worker).collect()));
+    let mut recorders = Recorders::default();
+    recorders.frames = options.frame_ns.map(|interval_ns| FrameRecorder::new(&setup, interval_ns));
+    world.insert_resource(recorders);
+    world.insert_resource(TraceFeed::new(scenario, options.trace)?);
+    world.insert_resource(ServerFaults { autoscalers: Autoscaler::all(&setup), next_change: 0 });
+    world.insert_resource(ActualState::new(&setup));
+    world.insert_resource(statuses);
+    world.insert_resource(parallelism);
+    world.insert_resource(setup);
+    world.init_resource::<NextDue>();
+    world.init_resource::<Links>();
+    world.init_resource::<LastServers>();
+    world.init_resource::<OracleState>();
+    Ok(world)
+}
+
+/// The shard with the servers `first..first + len`.
+fn shard(scenario: &Scenario, setup: &Setup, first: u32, len: u32) -> ShardBundle {
+    // The timing wheels cover eight mean service times plus a round trip, which is enough for
+    // nearly every response. Later ones take a slower path.
+    let means_ns = scenario.servers.iter().map(|group| group.service.mean_ns() / group.speed);
+    let service_ns = means_ns.fold(0.0, f64::max) as Nanos;
+    let network_ns = 2 * scenario.network.server_node.mean_ns() as Nanos;
+    let horizon = setup.ticks.tick_of(8 * service_ns + network_ns).min(4_096);
+    let mut responses = Responses::new(setup.nodes, horizon);
+    let needs_service_times = setup.has_active_clients || setup.workload.tokens.is_some();
+    responses.services = needs_service_times.then(|| ServiceTimes::new(horizon));
+    responses.notes = setup.needs.messages().then(|| Inbox::new(setup.nodes, horizon));
+    ShardBundle {
+        servers: Servers::new(setup, first, len),
+        responses,
+        heartbeats: Heartbeats::new(setup, first, len),
+    }
+}
+
+fn node(scenario: &Scenario, setup: &Setup, statuses: &NodeStatuses, id: NodeId) -> NodeBundle {
+    let mut streams = NodeStreams::new(setup, id);
+    let mut gossip = GossipState::new(setup, id);
+    if !statuses.is_up(id.0) {
+        gossip.pause();
+    }
+    let mut traffic = Traffic::new(setup, &scenario.workload.arrivals, id);
+    traffic.clients = Clients::new(setup, id, statuses.is_up(id.0)).map(Box::new);
+    let mut health = HealthRules::new(setup, id);
+    health.is_running = statuses.is_running(id.0);
+    let mut view = View::new(setup, setup.policy.corrects_own_sends());
+    health.select_subset(setup, 0, &mut view);
+    NodeBundle {
+        view,
+        index: SelectionIndex::new(setup, id, &mut streams.policy),
+        traffic,
+        in_flight: InFlight::new(setup),
+        health,
+        gossip,
+        cluster: Cluster::new(setup, id, statuses),
+        peer_inbox: PeerInbox::default(),
+        peer_outbox: PeerOutbox::new(setup, id),
+        streams,
+        counters: NodeCounters::default(),
+        wakeup: NextWakeup::default(),
+    }
+}
+
+/// The buffers of one task, with one outbox for each shard.
+fn worker(scenario: &Scenario, setup: &Setup, shard_size: u32, keeps_log: bool) -> WorkerBuffers {
+    // Nearly every attempt arrives within twice the mean delay.
+    let horizon = setup.ticks.tick_of(2 * scenario.network.node_server.mean_ns() as Nanos);
+    let shards = setup.servers.div_ceil(shard_size) as usize;
+    WorkerBuffers {
+        log: keeps_log.then(Vec::new),
+        outbox: Dispatches { by_shard: vec![Wheel::new(horizon); shards], shard_size },
+        ..WorkerBuffers::default()
+    }
+}

@@ -1,0 +1,59 @@
+//! The completion system: servers admit, queue and complete attempts.
+//!
+//! An *attempt* is one try of a request at one server. Each server processes its attempts in the
+//! order of time, node and attempt number, which is the same for any number of shards and threads.
+
+use super::prelude::*;
+use crate::node::counters::WorkerBuffers;
+
+/// Delivers the attempts that arrive in this tick to their servers, runs the servers to the end of
+/// the tick, and hands the responses that arrive now to [`super::selection`]. Parallel over shards.
+pub fn completion(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    links: Res<Links>,
+    workers: Res<Workers>,
+    parallelism: Res<Parallelism>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<(&mut Servers, &mut Responses)>,
+) {
+    let (servers, responses) = columns(shards);
+    let shards = (&mut *servers, &mut *responses);
+    for_each_row(parallelism.shard_tasks(), shards, |shard, (servers, responses)| {
+        responses.open(&setup.ticks, clock.tick);
+        fill_inbox(servers, shard, clock.tick, &workers.0, &links);
+        servers.serve(&setup, clock.tick, responses);
+    });
+
+    for (servers, responses) in servers.iter().zip(&*responses) {
+        next_due.requests_at(servers.next_due().unwrap_or(NEVER));
+        next_due.requests_at(responses.next_due().unwrap_or(NEVER));
+        // The health system must learn about servers that crashed from overload.
+        if servers.has_breakdowns() {
+            next_due.control_at(clock.quantum + 1);
+        }
+    }
+}
+
+/// Copies the messages that reach `shard` in `tick` from the outboxes of all workers, and drops
+/// those that a partition blocks.
+fn fill_inbox(
+    servers: &mut Servers,
+    shard: usize,
+    tick: u64,
+    workers: &[WorkerBuffers],
+    links: &Links,
+) {
+    let Servers { inbox, cut_off, .. } = servers;
+    inbox.clear();
+    for block in workers.iter().flat_map(|worker| worker.outbox.by_shard[shard].slices(tick)) {
+        inbox.extend_from_slice(block);
+    }
+    if !links.are_whole() {
+        inbox.retain(|message| {
+            let is_blocked = links.cut_to_server(message.node, message.server);
+            *cut_off += u64::from(is_blocked && message.is_attempt());
+            !is_blocked
+        });
+    }
+}

@@ -1,0 +1,111 @@
+//! The failover system: requests for a node that is down go to another node, or are lost.
+//!
+//! Requests are redirected in the order of time, then node. Among simultaneous requests, those of
+//! closed-loop clients come first, by client number.
+
+use super::prelude::*;
+use crate::base::arrange::Arrange;
+use crate::base::time::Nanos;
+use crate::model::result::Outcome;
+use crate::node::counters::KindCounters;
+use crate::node::roster::Destination;
+use crate::node::traffic::Arrival;
+
+/// Whether a node can be down at some time.
+pub fn is_needed(setup: &Setup) -> bool {
+    !setup.plan.nodes.is_empty()
+}
+
+/// Moves the arrivals of this tick from nodes that are down into the [`Traffic`] of other nodes,
+/// where [`super::selection`] treats them like any other arrival.
+pub fn failover(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    mut statuses: ResMut<NodeStatuses>,
+    mut workers: ResMut<Workers>,
+    nodes: Query<(&mut Traffic, &mut NodeCounters, &mut NextWakeup)>,
+) {
+    if statuses.out.is_empty() {
+        return;
+    }
+    let (traffic, counters, wakeups) = columns(nodes);
+    let (setup, statuses, worker) = (&*setup, &mut *statuses, &mut workers.0[0]);
+    statuses.settle(clock.now_ns());
+
+    let end_ns = clock.now_ns() + setup.ticks.tick_ns;
+    let mut stranded: Vec<(u32, Arrival)> = Vec::new();
+    let mut arrivals = Vec::new();
+    for &node in &statuses.out {
+        traffic[node as usize].take_before(end_ns, &mut arrivals);
+        stranded.extend(arrivals.drain(..).map(|arrival| (node, arrival)));
+    }
+    // The sort is stable, so simultaneous arrivals of one node keep their order.
+    stranded.arrange_by_key(|&(node, arrival)| (arrival.at_ns, node));
+
+    for (node, arrival) in stranded {
+        let Arrival { at_ns, demand, key, session } = arrival;
+        move_clients(setup, at_ns + 1, statuses, traffic, counters, &mut worker.kinds);
+        match statuses.place(node, at_ns) {
+            Destination::Here => traffic[node as usize].hand(node, arrival),
+            Destination::At(other) => traffic[other as usize].hand(node, arrival),
+            nowhere => {
+                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, nowhere);
+                let demand = setup.demand_of(demand, key, session, None);
+                worker.kinds.record(setup, (demand, None), at_ns..at_ns, outcome);
+                worker.ended.extend(setup.callers.map(|_| (at_ns, session, outcome)));
+            }
+        }
+    }
+    move_clients(setup, end_ns, statuses, traffic, counters, &mut worker.kinds);
+    wakeups.fill(NextWakeup::default());
+}
+
+/// Moves the closed-loop clients that send before `end_ns` away from nodes that are down. If no
+/// node takes a client, its request fails and it waits at least until the next boundary.
+fn move_clients(
+    setup: &Setup,
+    end_ns: Nanos,
+    statuses: &mut NodeStatuses,
+    traffic: &mut [Traffic],
+    counters: &mut [NodeCounters],
+    kinds: &mut KindCounters,
+) {
+    loop {
+        let senders = statuses.out.iter().filter_map(|&node| {
+            let clients = traffic[node as usize].clients.as_ref()?;
+            let next = clients.next()?;
+            (!clients.is_up && next.0 < end_ns).then_some((next, node))
+        });
+        let Some(((at_ns, client), node)) = senders.min() else { return };
+        let Some(clients) = &mut traffic[node as usize].clients else { return };
+        clients.take();
+        match statuses.place(node, at_ns) {
+            Destination::At(other) => {
+                let moved = clients.release(client);
+                if let (Some(clients), Some(moved)) = (&mut traffic[other as usize].clients, moved)
+                {
+                    clients.adopt(client, moved, at_ns);
+                }
+            }
+            nowhere => {
+                clients.think(client, at_ns);
+                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, nowhere);
+                // The client has not drawn a demand, so the time stands in for the random bits.
+                kinds.record(setup, (at_ns, Some(client)), at_ns..at_ns, outcome);
+            }
+        }
+    }
+}
+
+/// Counts a request that reached no node, and returns its outcome.
+fn count_failure(
+    setup: &Setup,
+    counters: &mut NodeCounters,
+    at_ns: Nanos,
+    destination: Destination,
+) -> Outcome {
+    let outcome = if destination == Destination::Lost { Outcome::Lost } else { Outcome::Rejected };
+    counters.arrive(setup, at_ns);
+    counters.end(setup.window().contains(&at_ns), outcome);
+    outcome
+}

@@ -1,0 +1,109 @@
+//! The heartbeat system: servers report their load and latency to the nodes.
+//!
+//! A heartbeat is sent on the first quantum boundary after it is due, and merged on the first
+//! boundary after it arrives. Rounding therefore delays it by less than two quanta.
+
+use super::prelude::*;
+use crate::base::ids::ServerId;
+use crate::messages::load_signal::Notice;
+use crate::model::result::Condition;
+use crate::server::heartbeats::{arrival_quantum, next_due_ns, quantum_after, send};
+
+/// Sends the heartbeats that are due, and hands those that arrive now to [`super::merge`].
+/// Parallel over shards.
+///
+/// It writes to [`Servers`] because taking a snapshot brings a server up to date, and to
+/// [`Responses`] because some policies get load signals along with heartbeats.
+pub fn heartbeat(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    parallelism: Res<Parallelism>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
+) {
+    let next = send_heartbeats(&setup, clock.quantum, &parallelism, columns(shards));
+    next_due.control_at(next);
+}
+
+/// The body of [`heartbeat`]. Returns the next quantum in which a heartbeat is sent or arrives.
+pub fn send_heartbeats(
+    setup: &Setup,
+    quantum: u64,
+    parallelism: &Parallelism,
+    (servers, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
+) -> u64 {
+    let shards = (servers, responses, &mut *heartbeats);
+    for_each_row(parallelism.shard_tasks(), shards, |_, (servers, responses, heartbeats)| {
+        send_from_shard(setup, quantum, servers, responses, heartbeats);
+    });
+    let next_in_shard = |Heartbeats { due, to_all, to_one, .. }: &Heartbeats| {
+        let next_arrival = to_all.pending.next_due().unwrap_or(NEVER);
+        let next_arrival = next_arrival.min(to_one.pending.next_due().unwrap_or(NEVER));
+        next_arrival.min(due.next_due().unwrap_or(NEVER))
+    };
+    heartbeats.iter().map(next_in_shard).fold(NEVER, u64::min)
+}
+
+fn send_from_shard(
+    setup: &Setup,
+    quantum: u64,
+    servers: &mut Servers,
+    responses: &mut Responses,
+    heartbeats: &mut Heartbeats,
+) {
+    let Heartbeats { due, absent, streams, misreports, to_all, to_one } = heartbeats;
+    to_all.open(quantum, |report| setup.places.of(report.server));
+    to_one.open(quantum, |&(node, _)| node);
+    misreports.advance(setup, quantum, servers.first, servers.first + servers.len);
+
+    let now_ns = quantum * setup.ticks.quantum_ns;
+    let sends_signals = setup.needs.notes == Some(Notice::Heartbeats);
+    // A heartbeat that reaches every node at the same time is stored once, not once per node.
+    // Load signals are always addressed to one node.
+    let is_broadcast = setup.is_broadcast() && !sends_signals;
+    let broadcast_delay_ns = setup.server_node.constant_ns().filter(|_| is_broadcast);
+    let broadcast_arrival = broadcast_delay_ns.map(|ns| arrival_quantum(setup, quantum, ns));
+
+    due.open(quantum);
+    for position in 0..due.present().len() {
+        let (index, due_ns) = due.present()[position];
+        let id = ServerId(servers.first + index);
+        let stream = &mut streams[index as usize];
+        let snapshot = servers.snapshot(setup, index, now_ns);
+        if snapshot.up {
+            // Without heartbeats this is a poll, which carries the load but no health information.
+            if setup.heartbeat.is_on {
+                servers.reported[index as usize] = quantum as u32;
+            }
+            let mut report = snapshot.report(id, quantum);
+            let mut misreport = misreports.of(id);
+            if let Some(misreport) = &mut misreport {
+                report = misreport.distort(report);
+            }
+            if let Some(arrival) = broadcast_arrival.filter(|_| misreport.is_none()) {
+                to_all.pending.push(arrival, report);
+            } else {
+                send(setup, id, quantum, stream, misreport, |node, arrival| {
+                    if setup.heartbeat.is_on {
+                        to_one.pending.push(arrival, (node, report));
+                    }
+                    if sends_signals {
+                        let (server, mut cx) = servers.event(setup, index, now_ns, responses);
+                        server.tell_with_heartbeat(&mut cx, node, arrival * setup.ticks.quantum_ns);
+                    }
+                });
+            }
+            if setup.needs.notes == Some(Notice::Idle) {
+                let (server, mut cx) = servers.event(setup, index, now_ns, responses);
+                server.settle(&mut cx, None);
+            }
+        }
+        let next_ns = next_due_ns(setup, due_ns, stream);
+        let next_quantum = quantum_after(setup, next_ns, quantum);
+        if servers.condition(index as usize) == Condition::Absent {
+            absent.insert(index, (next_ns, next_quantum));
+        } else {
+            due.push(next_quantum, (index, next_ns));
+        }
+    }
+}

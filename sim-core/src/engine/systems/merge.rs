@@ -1,0 +1,106 @@
+//! The merge system: each node merges the heartbeats that have arrived into its view.
+//!
+//! The newer of two heartbeats wins (see [`crate::policy::view`]), so the order of merging does
+//! not matter. The exception is conflicting heartbeats of the same version, which false reports
+//! can produce. Those are sorted first.
+
+use std::iter;
+
+use super::prelude::*;
+use crate::base::arrange::Arrange;
+use crate::base::ids::ServerId;
+use crate::messages::{Report, to_node};
+use crate::node::name_service;
+use crate::policy::{Policy, with_policy};
+
+/// Merges the heartbeats of this quantum into every [`View`], and passes each change on to the
+/// node's policy and to its gossip log. Parallel over nodes.
+pub fn merge(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    links: Res<Links>,
+    statuses: Res<NodeStatuses>,
+    parallelism: Res<Parallelism>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<&Heartbeats>,
+    nodes: Query<(&mut View, &mut SelectionIndex, &mut GossipState, &mut NodeCounters)>,
+) {
+    let (shards, nodes) = (columns(shards), columns(nodes));
+    let next = merge_heartbeats(&setup, &clock, &links, &statuses, &parallelism, shards, nodes);
+    next_due.control_at(next);
+}
+
+/// The body of [`merge`]. Returns the next quantum in which service discovery announces a server.
+pub fn merge_heartbeats(
+    setup: &Setup,
+    clock: &Clock,
+    links: &Links,
+    statuses: &NodeStatuses,
+    parallelism: &Parallelism,
+    shards: &[Heartbeats],
+    nodes: (&mut [View], &mut [SelectionIndex], &mut [GossipState], &mut [NodeCounters]),
+) -> u64 {
+    let oldest_live = clock.freshness.oldest_live(clock.now_ns());
+    let announced = name_service::announced(setup, clock.quantum);
+    let has_heartbeats =
+        shards.iter().any(|shard| !shard.to_all.due.is_empty() || !shard.to_one.due.is_empty());
+    // Nodes normally read the broadcasts in place. They need a copy to filter or sort them.
+    let copies_broadcasts =
+        !setup.plan.reports.is_empty() || setup.reports.trust.is_some() || !links.are_whole();
+
+    let tasks = if has_heartbeats { parallelism.node_tasks() } else { 1 };
+    for_each_row(tasks, nodes, |id, (view, index, gossip, counters)| {
+        let id = id as u32;
+        view.listen(oldest_live);
+        if !statuses.is_running(id) {
+            return;
+        }
+        if !announced.is_empty() {
+            merge_reports(view, &mut **index, &announced, |_| ());
+        }
+        if !has_heartbeats {
+            return;
+        }
+        let direct = shards.iter().flat_map(|s| to_node(&s.to_one.due, id, |&(node, _)| node));
+        let mut inbox: Vec<Report> = direct.map(|&(_, report)| report).collect();
+        if copies_broadcasts {
+            inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
+            inbox.retain(|report| !links.cut_to_node(report.server, id));
+            inbox.arrange_by_key(Report::order);
+        }
+        let broadcasts = if copies_broadcasts { &[] } else { shards };
+        let broadcasts = broadcasts.iter().map(|shard| &shard.to_all.due);
+        with_policy!(index, policy => {
+            for reports in iter::once(&inbox).chain(broadcasts) {
+                merge_reports(view, policy, reports, |report| {
+                    if setup.gossip.is_some() {
+                        gossip.heard.push(*report);
+                    }
+                });
+                counters.reports += reports.len() as u64;
+            }
+        });
+        gossip.note_heard(&view.versions);
+    });
+    name_service::next_due(setup, clock.quantum).unwrap_or(NEVER)
+}
+
+/// Merges `reports` into one view. Tells `policy` and `on_change` about each report that is newer
+/// than what the view held.
+#[inline]
+pub fn merge_reports<P: Policy + ?Sized>(
+    view: &mut View,
+    policy: &mut P,
+    reports: &[Report],
+    mut on_change: impl FnMut(&Report),
+) {
+    if view.touch_ahead(reports) {
+        policy.touch_servers(reports);
+    }
+    for report in reports {
+        if view.merge(report) {
+            policy.on_report(ServerId(report.server), &view.states[ServerId(report.server)]);
+            on_change(report);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The systems, one per file. [`super::schedule`] defines their order.
+//!
+//! The signature of a system names everything that it reads and writes. Where the event loop needs
+//! the same logic, the system turns its queries into slices and calls a plain function in the same
+//! file. A system that only some scenarios use has an `is_needed` function next to it.
+
+#![allow(
+    clippy::too_many_arguments,
+    clippy::type_complexity,
+    reason = "a system lists all the data that it accesses"
+)]
+
+// The control schedule.
+pub mod server_faults;
+pub mod sessions;
+pub mod node_faults;
+pub mod heartbeat;
+pub mod merge;
+pub mod gossip;
+pub mod oracle;
+pub mod health;
+pub mod sampling;
+
+// The request schedule.
+pub mod trace;
+pub mod completion;
+pub mod failover;
+pub mod selection;
+
+// After both schedules.
+pub mod advance_clock;
+
+/// What nearly every system uses.
+mod prelude {
+    pub use bevy_ecs::prelude::{Query, Res, ResMut};
+
+    pub use crate::engine::columns::{columns, for_each_chunk, for_each_row};
+    pub use crate::engine::components::*;
+    pub use crate::engine::resources::*;
+}

@@ -1,0 +1,137 @@
+//! The node fault system: nodes crash, recover, join and leave, and partitions begin and end.
+//!
+//! The requests in flight at a node that crashes end as `lost`. Servers still process their
+//! attempts, and the node ignores the responses: attempt numbers and random streams continue after
+//! a restart. A node starts with an empty view and a new instance of its policy.
+
+use super::merge::merge_reports;
+use super::prelude::*;
+use crate::base::ids::NodeId;
+use crate::config::fault_schedule::NodeChange;
+use crate::model::result::Outcome;
+use crate::node::counters::WorkerBuffers;
+use crate::node::health::track::Now;
+use crate::node::requests::waiting::ClientRequest;
+use crate::node::{name_service, subset};
+
+/// Whether nodes, the links between machines, or the subsets of nodes can change.
+pub fn is_needed(setup: &Setup) -> bool {
+    !setup.plan.nodes.is_empty() || !setup.plan.links.is_empty() || setup.subset.is_some()
+}
+
+/// Applies the node changes and partitions that are due, and recomputes the subsets if servers
+/// were added or removed.
+pub fn node_faults(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    actual: Res<ActualState>,
+    mut links: ResMut<Links>,
+    mut statuses: ResMut<NodeStatuses>,
+    mut workers: ResMut<Workers>,
+    mut next_due: ResMut<NextDue>,
+    nodes: Query<(
+        &mut View,
+        &mut SelectionIndex,
+        &mut Traffic,
+        &mut InFlight,
+        &mut HealthRules,
+        &mut GossipState,
+        &mut Cluster,
+        &mut NodeStreams,
+        &mut NodeCounters,
+        &mut NextWakeup,
+    )>,
+) {
+    let (views, indexes, traffic, in_flight, health, gossip, clusters, streams, counters, wakeups) =
+        columns(nodes);
+    let (setup, quantum) = (&*setup, clock.quantum);
+    links.advance(setup, quantum);
+    let now = Now { setup, truth: &actual, links: &links, quantum };
+
+    let mut change_node = |id: u32, change: NodeChange, incarnation: u32| {
+        let i = id as usize;
+        let (view, health, gossip) = (&mut views[i], &mut health[i], &mut gossip[i]);
+        let is_starting = matches!(change, NodeChange::Recover | NodeChange::Join);
+        wakeups[i] = NextWakeup::default();
+        if let Some(clients) = &mut traffic[i].clients {
+            clients.is_up = is_starting;
+        }
+        if change == NodeChange::Leave {
+            gossip.pause();
+            clusters[i].leave();
+            return;
+        }
+        // A node that starts may have left earlier and still have requests in flight.
+        let node = (&*view, &*health, &mut in_flight[i], &mut traffic[i], &mut counters[i]);
+        lose_requests(&now, node, &mut workers.0[0]);
+        health.stop(&now, view);
+        if is_starting {
+            health.start(quantum);
+            gossip.reset(setup, incarnation, quantum);
+            clusters[i].start(setup, incarnation, quantum);
+            *view = View::empty(setup, setup.policy.corrects_own_sends());
+            health.select_subset(setup, quantum, view);
+            indexes[i] = SelectionIndex::new(setup, NodeId(id), &mut streams[i].policy);
+            merge_reports(view, &mut *indexes[i], &name_service::known(setup, quantum), |_| ());
+        } else {
+            gossip.pause();
+            clusters[i].stop();
+        }
+    };
+    while statuses.change(setup, quantum, &mut change_node) {}
+
+    // `server_faults` makes the control schedule due when a subset changes.
+    update_subsets(setup, quantum, (views, health, gossip, wakeups));
+    next_due.control_at(statuses.next_quantum(setup).unwrap_or(NEVER));
+    next_due.control_at(links.next_quantum(setup).unwrap_or(NEVER));
+}
+
+/// Recomputes the subset of each running node if servers join or leave in `quantum`. This is the
+/// only part of [`node_faults`] that the event loop needs.
+pub fn update_subsets(
+    setup: &Setup,
+    quantum: u64,
+    nodes: (&mut [View], &mut [HealthRules], &mut [GossipState], &mut [NextWakeup]),
+) {
+    if setup.subset.is_none() || !subset::changes_on(setup, quantum) {
+        return;
+    }
+    for_each_row(1, nodes, |_, (view, health, gossip, wakeup)| {
+        wakeup.health_quantum = 0;
+        if health.is_running {
+            for removed in health.select_subset(setup, quantum, view) {
+                gossip.forget(removed);
+            }
+        }
+    });
+}
+
+/// Ends all open requests of one node as `lost`.
+fn lose_requests(
+    now: &Now<'_>,
+    (view, health, in_flight, traffic, counters): (
+        &View,
+        &HealthRules,
+        &mut InFlight,
+        &mut Traffic,
+        &mut NodeCounters,
+    ),
+    worker: &mut WorkerBuffers,
+) {
+    let setup = now.setup;
+    let now_ns = now.quantum * setup.ticks.quantum_ns;
+    in_flight.abandon(now_ns, |ClientRequest { arrived_ns, demand, client, session, .. }| {
+        counters.end(setup.window().contains(&arrived_ns), Outcome::Lost);
+        worker.kinds.record(setup, (demand, client), arrived_ns..now_ns, Outcome::Lost);
+        worker.ended.extend(setup.callers.map(|_| (now_ns, session, Outcome::Lost)));
+        if let (Some(clients), Some(client)) = (&mut traffic.clients, client) {
+            clients.think(client, now_ns);
+        }
+    });
+    // The fast path keeps no list of requests, only a count per server in the view.
+    if !setup.needs_general_loop {
+        let awaited = view.states.iter().map(|(_, state)| u64::from(state.own)).sum();
+        let awaited = if health.is_running { awaited } else { 0 };
+        assert_eq!(counters.end_all(Outcome::Lost), awaited, "requests lost count");
+    }
+}

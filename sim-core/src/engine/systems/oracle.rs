@@ -1,0 +1,73 @@
+//! The oracle system (`view.oracle`): a baseline in which views are never stale.
+//!
+//! Heartbeats are still sent and counted, but they do not change a view. A view that is corrected
+//! by the node's own requests also counts the requests in transit, which the server does not know.
+
+use super::prelude::*;
+use crate::base::ids::ServerId;
+use crate::policy::view::barred::Reasons;
+use crate::policy::{Policy, with_policy};
+use crate::server::Snapshot;
+
+/// The version of the oracle's reports. It is newer than that of any heartbeat.
+const ORACLE_VERSION: u64 = u32::MAX as u64 - 1;
+
+/// Whether the scenario uses the oracle view.
+pub const fn is_needed(setup: &Setup) -> bool {
+    setup.reports.oracle
+}
+
+/// Writes the true state of each server that has changed into every view, on every boundary.
+/// Parallel over nodes.
+pub fn oracle(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    parallelism: Res<Parallelism>,
+    mut state: ResMut<OracleState>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<&mut Servers>,
+    nodes: Query<(&mut View, &mut SelectionIndex)>,
+) {
+    let (shards, nodes) = (columns(shards), columns(nodes));
+    let next = reveal_servers(&setup, clock.quantum, &parallelism, &mut state, shards, nodes);
+    next_due.control_at(next);
+}
+
+/// The body of [`oracle`]. Returns the next quantum.
+pub fn reveal_servers(
+    setup: &Setup,
+    quantum: u64,
+    parallelism: &Parallelism,
+    state: &mut OracleState,
+    shards: &mut [Servers],
+    nodes: (&mut [View], &mut [SelectionIndex]),
+) -> u64 {
+    let now_ns = quantum * setup.ticks.quantum_ns;
+    let snapshots = shards.iter_mut().flat_map(|shard| shard.snapshots(setup, now_ns));
+    let previous = std::mem::replace(&mut state.0, snapshots.collect());
+    let servers = || (0..).map(ServerId).zip(&state.0);
+    let report = |(server, snapshot): (ServerId, &Snapshot)| {
+        (snapshot.report(server, ORACLE_VERSION), snapshot.up)
+    };
+    let changed = servers().filter(|(server, now)| previous.get(server.index()) != Some(now));
+    let changed: Vec<_> = changed.map(report).collect();
+
+    for_each_row(parallelism.node_tasks(), nodes, |_, (view, index)| {
+        let is_new = view.known() == 0;
+        let mut unknown = Vec::new();
+        // A node that has just started, or whose subset has grown, also needs unchanged servers.
+        if view.take_widened() || is_new {
+            let all = servers().filter(|(server, _)| view.reasons(*server).has(Reasons::UNKNOWN));
+            unknown.extend(all.map(report));
+        }
+        let changed = if is_new { &[] } else { &changed[..] };
+        with_policy!(index, policy => for (report, is_up) in unknown.iter().chain(changed) {
+            let server = ServerId(report.server);
+            if !view.is_shut(server) {
+                view.see(report, *is_up);
+                policy.on_report(server, &view.states[server]);
+            }
+        });
+    });
+    quantum + 1
+}

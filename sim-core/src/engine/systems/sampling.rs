@@ -1,0 +1,124 @@
+//! The sampling system: records metrics over time.
+
+use super::prelude::*;
+use crate::base::ids::ServerId;
+use crate::engine::collect::requests_in_transit;
+use crate::engine::event_loop::EventLoop;
+use crate::engine::recorders::NodeSample;
+use crate::node::counters::recent_of;
+use crate::server::Snapshot;
+
+/// Records what is due: the busiest server's share of a heartbeat interval, the convergence of
+/// views and of membership, the time series, and frames if the caller asked for them.
+pub fn sampling(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    mut statuses: ResMut<NodeStatuses>,
+    mut workers: ResMut<Workers>,
+    mut recorders: ResMut<Recorders>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<(&mut Servers, &Responses)>,
+    nodes: Query<(&View, &InFlight, &Cluster, &NodeCounters)>,
+) {
+    let (shards, nodes) = (columns(shards), columns(nodes));
+    let next = record_samples(
+        &setup,
+        &clock,
+        None,
+        &mut statuses,
+        &mut workers,
+        &mut recorders,
+        shards,
+        nodes,
+    );
+    next_due.control_at(next);
+}
+
+/// The body of [`sampling`]. Returns the next quantum in which a sample is due or the run can end.
+pub(in crate::engine) fn record_samples(
+    setup: &Setup,
+    clock: &Clock,
+    event_loop: Option<&EventLoop>,
+    statuses: &mut NodeStatuses,
+    Workers(workers): &mut Workers,
+    recorders: &mut Recorders,
+    (shards, responses): (&mut [Servers], &[Responses]),
+    (views, in_flight, clusters, counters): (&[View], &[InFlight], &[Cluster], &[NodeCounters]),
+) -> u64 {
+    let (quantum, now_ns) = (clock.quantum, clock.now_ns());
+    let is_multiple = |interval: u64| quantum > 0 && quantum.is_multiple_of(interval);
+    // The last interval ends with the measurement window, so it may be shorter than the others.
+    let ends_interval = |interval: u64| {
+        now_ns == setup.window_end_ns || now_ns < setup.window_end_ns && is_multiple(interval)
+    };
+
+    if now_ns == setup.window_start_ns || now_ns == setup.window_end_ns {
+        shards.iter_mut().for_each(Servers::mark_window_edge);
+    }
+    if is_multiple(setup.herd_quanta) {
+        let picks = shards.iter_mut().map(Servers::take_picks);
+        let (max, total) = picks.fold((0, 0), |(max, sum), (m, n)| (m.max(max), sum + n));
+        recorders.record_herding(setup, now_ns, max, total);
+    }
+
+    let membership_changes = std::mem::take(&mut statuses.news);
+    if setup.membership.is_some() {
+        for change in membership_changes {
+            recorders.agreement.expect(change);
+        }
+        recorders.agreement.update(setup, quantum, statuses, clusters);
+    }
+
+    let known_version = |node: usize, server: u32| {
+        views[node].held(ServerId(server)).filter(|_| statuses.is_running(node as u32))
+    };
+    let newest_version = |server: u32| {
+        let shard = &shards[Servers::shard_of(shards, server)];
+        shard.reported[(server - shard.first) as usize]
+    };
+    recorders.consistency.update(setup, quantum, newest_version, known_version);
+
+    if let Some(frames) = recorders.frames.as_mut().filter(|frames| ends_interval(frames.quanta)) {
+        let in_transit =
+            requests_in_transit(setup, event_loop, shards.iter().zip(responses), workers);
+        let nodes = (views, in_flight, counters);
+        let frame = frames.record(setup, now_ns, recent_of(workers), shards, nodes, &in_transit);
+        recorders.result.frames.push(frame);
+    }
+
+    if ends_interval(setup.sample_quanta) {
+        let servers: Vec<Snapshot> =
+            shards.iter_mut().flat_map(|shard| shard.snapshots(setup, now_ns)).collect();
+        let sample = |node: usize| NodeSample {
+            view: &views[node],
+            cluster: &clusters[node],
+            counters: &counters[node],
+            queued: in_flight[node].waiting.requests.len(),
+        };
+        let nodes: Vec<NodeSample<'_>> = (0..views.len()).map(sample).collect();
+        recorders.sample(setup, quantum, &servers, &nodes, statuses, recent_of(workers));
+        if now_ns >= setup.window_start_ns {
+            recorders.consistency.watch(setup, quantum, known_version);
+        }
+    }
+
+    let next_multiple = |interval: u64| (quantum + 1).next_multiple_of(interval);
+    let next_frame = recorders.frames.as_ref().map_or(NEVER, |frames| next_multiple(frames.quanta));
+    next_window_edge(setup, clock, counters)
+        .min(next_multiple(setup.herd_quanta))
+        .min(next_multiple(setup.sample_quanta))
+        .min(next_frame)
+}
+
+/// The next quantum in which the measurement window starts or ends, or the run can end.
+fn next_window_edge(setup: &Setup, clock: &Clock, counters: &[NodeCounters]) -> u64 {
+    // After the window, every boundary is normally a candidate for the end of the run. Runs with
+    // very long requests skip them: their last request makes the control schedule due.
+    let awaits_last_request = setup.calls_its_end()
+        && clock.now_ns() >= setup.window_end_ns
+        && !counters.iter().all(NodeCounters::is_done);
+    let end_ns = if awaits_last_request { setup.limit_ns } else { setup.window_end_ns };
+    let end = setup.ticks.quantum_from(end_ns).max(clock.quantum + 1);
+    let start = setup.ticks.quantum_from(setup.window_start_ns);
+    if start > clock.quantum { start.min(end) } else { end }
+}

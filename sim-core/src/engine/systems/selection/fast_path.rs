@@ -1,0 +1,200 @@
+//! The fast path, for runs without retries and timeouts: every request ends with its first
+//! response.
+//!
+//! Nodes keep no list of requests, because a response carries its server and the arrival time of
+//! its request. Responses and requests interact only through the view. A tick therefore consists of
+//! three short loops: record the responses, select servers in time order, and send the attempts.
+//! Each loop keeps its data in registers, which the general loop cannot.
+
+use super::BalancerStep;
+use crate::base::ids::ServerId;
+use crate::base::time::Nanos;
+use crate::messages::attempt_result::AttemptResult;
+use crate::messages::{ArrivalOrder, Dispatch, Response, Status};
+use crate::model::failure::FailureKind;
+use crate::model::result::Outcome;
+use crate::node::counters::WorkerBuffers;
+use crate::node::traffic::Arrival;
+use crate::policy::Policy;
+use crate::policy::view::Candidates;
+
+/// In place of a server id: no server was eligible.
+const NO_SERVER: u32 = u32::MAX;
+
+impl<P: Policy + ?Sized> BalancerStep<'_, P> {
+    /// Processes the responses and arrivals of one tick. Both are sorted by time.
+    pub(super) fn run_fast_path(&mut self, due: &[Response], arrivals: &[Arrival]) {
+        let mut chosen = std::mem::take(&mut self.worker.chosen);
+        // After a crash, a node still receives responses to the requests that it lost.
+        let is_known = |response: &Response| response.request >= self.in_flight.since_ns;
+        let mut known = Vec::new();
+        let due = if self.in_flight.since_ns > 0 && !due.iter().all(is_known) {
+            known.extend(due.iter().copied().filter(is_known));
+            &known[..]
+        } else {
+            due
+        };
+        self.record_responses(due);
+        self.choose_all(due, arrivals, &mut chosen);
+        self.send_all(arrivals, &chosen);
+        self.worker.chosen = chosen;
+    }
+
+    #[inline(never)]
+    fn record_responses(&mut self, due: &[Response]) {
+        let window = self.setup.window();
+        let window_ns = window.end - window.start;
+        // Arrivals before the window wrap around, so one comparison is enough.
+        let is_measured = |r: &Response| r.request.wrapping_sub(window.start) < window_ns;
+        let (mut measured, mut all_ok) = (0, true);
+        for response in due {
+            measured += usize::from(is_measured(response));
+            all_ok &= response.moment.status() == Status::Ok;
+        }
+        if all_ok && (measured == 0 || measured == due.len()) {
+            return self.record(usize::from(measured > 0), due);
+        }
+        for response in due {
+            let measured = is_measured(response);
+            match FailureKind::of(response.moment.status()) {
+                None => self.record(usize::from(measured), std::slice::from_ref(response)),
+                Some(kind) => self.counters.end(measured, kind.outcome()),
+            }
+        }
+    }
+
+    /// Counts successful requests. `measured` is 1 if all arrived in the measurement window, and 0
+    /// if none did.
+    #[inline]
+    fn record(&mut self, measured: usize, responses: &[Response]) {
+        let (ticks, start_ns) = (self.setup.ticks, self.start_ns);
+        let WorkerBuffers { latency, recent, .. } = &mut *self.worker;
+        let latencies_ns = responses.iter().map(|response| {
+            start_ns + Nanos::from(response.moment.offset_ns(&ticks)) - response.request
+        });
+        let sum_ns = latency[measured].record_all(latencies_ns, recent.recorder());
+        self.counters.latency_sum_ns[measured] += sum_ns;
+        self.counters.counts[measured].by_outcome[Outcome::Ok as usize] += responses.len() as u64;
+    }
+
+    /// Selects a server for each arrival, after applying the responses that came before it.
+    #[inline(never)]
+    fn choose_all(&mut self, mut due: &[Response], arrivals: &[Arrival], chosen: &mut Vec<u32>) {
+        chosen.resize(arrivals.len(), NO_SERVER);
+        for (arrival, chosen) in arrivals.iter().zip(chosen) {
+            let at_ns = arrival.at_ns;
+            let offset_ns = (at_ns - self.start_ns) as u32;
+            let moment = ArrivalOrder::new(&self.setup.ticks, offset_ns, Status::Failed);
+            while let [response, rest @ ..] = due
+                && response.moment <= moment
+            {
+                self.update_view(response);
+                due = rest;
+            }
+            *chosen = self.choose_once(at_ns).map_or(NO_SERVER, |server| server.0);
+        }
+        for response in due {
+            self.update_view(response);
+        }
+    }
+
+    /// Selects the server for one request, and rejects the request if there is none.
+    #[inline(always)]
+    fn choose_once(&mut self, at_ns: Nanos) -> Option<ServerId> {
+        // Runs with keys or subsets use the general loop.
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
+        let chosen = self.policy.choose(&candidates, &mut self.streams.policy);
+        self.check_choice(&candidates, chosen);
+        let chosen = chosen.or_else(|| self.choose_fallback(at_ns));
+        match chosen {
+            Some(server) => self.record_send(at_ns, server),
+            None => self.counters.end(self.is_measured(at_ns), Outcome::Rejected),
+        }
+        chosen
+    }
+
+    /// Processes one arrival for the event loop. Returns the time at which the attempt reaches its
+    /// server [ns] and the attempt, which the caller must deliver.
+    #[inline(always)]
+    pub(super) fn on_single_arrival(&mut self, arrival: Arrival) -> Option<(Nanos, Dispatch)> {
+        let Arrival { at_ns, demand, .. } = arrival;
+        let (node, server) = (self.id, self.choose_once(at_ns)?.0);
+        self.count_sent(server);
+        let delay_ns = self.setup.to_server_ns(node, server, &mut self.streams.network);
+        let attempt = self.in_flight.next_number();
+        Some((
+            at_ns + delay_ns,
+            Dispatch { offset_ns: 0, server, node, attempt, request: at_ns, demand },
+        ))
+    }
+
+    /// Processes one response for the event loop.
+    #[inline(always)]
+    pub(super) fn on_single_response(&mut self, response: &Response) {
+        let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));
+        let (latency_ns, is_measured) =
+            (at_ns - response.request, self.is_measured(response.request));
+        if response.moment.is_ok() {
+            self.counters.end_after(latency_ns, is_measured, Outcome::Ok, self.worker);
+        } else if let Some(kind) = FailureKind::of(response.moment.status()) {
+            self.counters.end(is_measured, kind.outcome());
+        }
+        self.update_view(response);
+    }
+
+    #[inline(always)]
+    fn update_view(&mut self, response: &Response) {
+        let (server, status) = (ServerId(response.server), response.moment.status());
+        let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));
+        self.forget_attempt(server, &AttemptResult { at_ns, sent_ns: 0, status: Some(status) });
+        if status == Status::Full {
+            self.view.mark_full(server);
+        }
+    }
+
+    fn send_all(&mut self, arrivals: &[Arrival], chosen: &[u32]) {
+        // Attempts that cross zones must be counted one by one.
+        let delay_ns = self.setup.node_server.constant_ns().filter(|_| self.setup.zones.is_none());
+        if let (Some(delay_ns), [_]) = (delay_ns, &self.worker.outbox.by_shard[..])
+            && !chosen.contains(&NO_SERVER)
+        {
+            return self.send_together(arrivals, chosen, delay_ns);
+        }
+        for (&Arrival { at_ns, demand, .. }, &server) in arrivals.iter().zip(chosen) {
+            if server != NO_SERVER {
+                let attempt = self.in_flight.next_number();
+                self.send(at_ns, ServerId(server), at_ns, attempt, demand);
+            }
+        }
+    }
+
+    /// Sends the attempts in batches. This requires one shard and a constant delay, so that they
+    /// arrive in the order of sending.
+    #[inline(never)]
+    fn send_together(&mut self, mut arrivals: &[Arrival], mut chosen: &[u32], delay_ns: Nanos) {
+        let Self { setup, id, in_flight, worker, counters, .. } = self;
+        let Some(wheel) = worker.outbox.by_shard.first_mut() else { return };
+        counters.dispatched += arrivals.len() as u64;
+        while let Some(first) = arrivals.first() {
+            let tick = setup.ticks.tick_of(first.at_ns + delay_ns);
+            // Attempts sent from this time on arrive after `tick`.
+            let until_ns = setup.ticks.start_ns(tick + 1) - delay_ns;
+            let count = arrivals.partition_point(|arrival| arrival.at_ns < until_ns);
+            let (these, later) = arrivals.split_at(count);
+            let (servers, chosen_later) = chosen.split_at(count);
+            // Wraps around if the tick starts before the delay has passed.
+            let zero_ns = setup.ticks.start_ns(tick).wrapping_sub(delay_ns);
+            let sent = these.iter().zip(servers);
+            let dispatch = |(sent, &server): (&Arrival, &u32)| Dispatch {
+                offset_ns: sent.at_ns.wrapping_sub(zero_ns) as u32,
+                server,
+                node: *id,
+                attempt: in_flight.next_number(),
+                request: sent.at_ns,
+                demand: sent.demand,
+            };
+            wheel.push_all(tick, sent.map(dispatch));
+            (arrivals, chosen) = (later, chosen_later);
+        }
+    }
+}

@@ -1,0 +1,427 @@
+//! The selection system: nodes process responses and select a server for each attempt.
+//!
+//! There are two request loops with identical results. [`fast_path`] serves runs in which every
+//! request ends with its first response. [`request_lifecycle`] is the general loop, with retries,
+//! timeouts, hedging and queues at the node.
+
+#![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]
+
+mod fast_path;
+mod request_lifecycle;
+mod timers; // timers and closed-loop clients
+mod timeouts; // abandoned requests
+mod waiting; // requests that wait at the node
+mod prefill_decode; // disaggregated LLM serving
+pub(in crate::engine) mod single_event; // entry points for the event loop
+
+use super::prelude::*;
+use crate::base::ids::ServerId;
+use crate::base::time::Nanos;
+use crate::config::OnNoServer;
+use crate::messages::attempt_result::AttemptResult;
+use crate::messages::{Dispatch, Message, Response};
+use crate::model::session::Session;
+use crate::node::counters::WorkerBuffers;
+use crate::node::requests::waiting::ClientRequest;
+use crate::policy::view::{Candidates, Freshness, TOUCH_SERVERS};
+use crate::policy::{Policy, fallback, with_policy};
+
+/// Lets each node that has work in this tick process its responses, timers and arrivals in time
+/// order. The attempts go into the outboxes in [`Workers`]. Parallel over nodes.
+///
+/// It has no access to [`Servers`]: a node decides from its [`View`] alone.
+pub fn selection(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    links: Res<Links>,
+    cookies: Res<LastServers>,
+    mut workers: ResMut<Workers>,
+    mut parallelism: ResMut<Parallelism>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<&Responses>,
+    nodes: Query<(
+        &mut NextWakeup,
+        &mut View,
+        &mut SelectionIndex,
+        &mut Traffic,
+        &mut InFlight,
+        &mut HealthRules,
+        &mut NodeStreams,
+        &mut NodeCounters,
+    )>,
+) {
+    let (wakeups, views, indexes, traffic, in_flight, health, streams, counters) = columns(nodes);
+    let (responses, workers) = (columns(shards), &mut workers.0[..]);
+    let shared = Shared {
+        setup: &setup,
+        start_ns: clock.now_ns(),
+        freshness: &clock.freshness,
+        links: &links,
+        cookies: &cookies,
+        responses,
+    };
+
+    // `completion` has delivered the attempts of this tick, so their space can be reused.
+    for outbox in workers.iter_mut().flat_map(|worker| &mut worker.outbox.by_shard) {
+        outbox.clear(clock.tick);
+    }
+    for shard in responses {
+        shard.for_receivers(|node| wakeups[node as usize].requests_ns = 0);
+    }
+
+    let end_ns = shared.start_ns + setup.ticks.tick_ns;
+    let nodes = (&mut *wakeups, views, indexes, traffic, in_flight, health, streams, counters);
+    for_each_chunk(&mut workers[..parallelism.node_tasks()], nodes, |first, chunk, worker| {
+        let mut nodes = Nodes::new(chunk);
+        for i in 0..nodes.wakeups.len() {
+            if nodes.wakeups[i].requests_ns < end_ns {
+                step_balancer(&shared, clock.is_boundary, (first + i) as u32, nodes.get(i), worker);
+            }
+        }
+    });
+
+    let mut events = 0;
+    for worker in &mut *workers {
+        events += std::mem::take(&mut worker.events);
+        if std::mem::take(&mut worker.has_news) {
+            next_due.control_at(clock.quantum + 1);
+        }
+    }
+    parallelism.record_tick(events);
+    // A busy tick is usually followed by another one, so the search would be wasted.
+    let next = if events > 0 { clock.tick + 1 } else { next_busy_tick(&setup, wakeups, workers) };
+    next_due.requests_at(next);
+}
+
+/// The next tick in which a node wakes up or a message reaches a server.
+fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffers]) -> u64 {
+    let wakeup_ns = wakeups.iter().map(|wakeup| wakeup.requests_ns).fold(Nanos::MAX, Nanos::min);
+    let wakeup = if wakeup_ns < Nanos::MAX { setup.ticks.tick_of(wakeup_ns) } else { NEVER };
+    let outboxes = workers.iter().flat_map(|worker| &worker.outbox.by_shard);
+    outboxes.filter_map(|outbox| outbox.next_due()).fold(wakeup, u64::min)
+}
+
+/// The data that all nodes read during a tick.
+#[derive(Clone, Copy)]
+pub(in crate::engine) struct Shared<'a> {
+    pub setup: &'a Setup,
+    /// The start of the tick [ns]. Messages store their arrival time as an offset from it.
+    pub start_ns: Nanos,
+    pub freshness: &'a Freshness,
+    pub links: &'a Links,
+    pub cookies: &'a LastServers,
+    pub responses: &'a [Responses],
+}
+
+/// The columns of the node query of [`selection`].
+pub(in crate::engine) struct Nodes<'a> {
+    pub wakeups: &'a mut [NextWakeup],
+    views: &'a mut [View],
+    indexes: &'a mut [SelectionIndex],
+    pub traffic: &'a mut [Traffic],
+    in_flight: &'a mut [InFlight],
+    health: &'a mut [HealthRules],
+    streams: &'a mut [NodeStreams],
+    pub counters: &'a mut [NodeCounters],
+}
+
+/// One row of [`Nodes`].
+pub(in crate::engine) struct Node<'a> {
+    wakeup: &'a mut NextWakeup,
+    view: &'a mut View,
+    index: &'a mut SelectionIndex,
+    traffic: &'a mut Traffic,
+    in_flight: &'a mut InFlight,
+    health: &'a mut HealthRules,
+    streams: &'a mut NodeStreams,
+    counters: &'a mut NodeCounters,
+}
+
+impl<'a> Nodes<'a> {
+    /// Slices all columns to one length, so that [`Self::get`] needs only one bounds check.
+    #[inline(always)]
+    pub fn new(
+        (wakeups, views, indexes, traffic, in_flight, health, streams, counters): (
+            &'a mut [NextWakeup],
+            &'a mut [View],
+            &'a mut [SelectionIndex],
+            &'a mut [Traffic],
+            &'a mut [InFlight],
+            &'a mut [HealthRules],
+            &'a mut [NodeStreams],
+            &'a mut [NodeCounters],
+        ),
+    ) -> Self {
+        let len = wakeups.len();
+        Self {
+            wakeups,
+            views: &mut views[..len],
+            indexes: &mut indexes[..len],
+            traffic: &mut traffic[..len],
+            in_flight: &mut in_flight[..len],
+            health: &mut health[..len],
+            streams: &mut streams[..len],
+            counters: &mut counters[..len],
+        }
+    }
+
+    #[inline(always)]
+    pub fn get(&mut self, i: usize) -> Node<'_> {
+        Node {
+            wakeup: &mut self.wakeups[i],
+            view: &mut self.views[i],
+            index: &mut self.indexes[i],
+            traffic: &mut self.traffic[i],
+            in_flight: &mut self.in_flight[i],
+            health: &mut self.health[i],
+            streams: &mut self.streams[i],
+            counters: &mut self.counters[i],
+        }
+    }
+}
+
+/// Builds a [`BalancerStep`]. This is a macro because `$policy` borrows from `$node`, and a
+/// function could not take the remaining fields. `$has_panic_mode` says whether the node can be
+/// below its panic threshold, where it ignores the age of heartbeats.
+macro_rules! balancer_step {
+    ($shared:expr, $id:expr, $node:ident, $worker:expr, $policy:expr, $has_panic_mode:expr) => {
+        BalancerStep {
+            policy: $policy,
+            setup: $shared.setup,
+            start_ns: $shared.start_ns,
+            freshness: if $has_panic_mode && $node.health.panics {
+                &Freshness::ALL
+            } else {
+                $shared.freshness
+            },
+            links: $shared.links,
+            cookies: $shared.cookies,
+            responses: $shared.responses,
+            id: $id,
+            view: $node.view,
+            in_flight: $node.in_flight,
+            streams: $node.streams,
+            counters: $node.counters,
+            worker: $worker,
+            health: $node.health,
+            traffic: $node.traffic,
+        }
+    };
+}
+use balancer_step;
+
+/// Processes one tick of one node.
+fn step_balancer(
+    shared: &Shared<'_>,
+    is_boundary: bool,
+    id: u32,
+    node: Node<'_>,
+    worker: &mut WorkerBuffers,
+) {
+    let Shared { setup, start_ns, responses, .. } = *shared;
+    let end_ns = start_ns + setup.ticks.tick_ns;
+    let mut sorter = None;
+    let due = if let [shard] = responses {
+        shard.to_node(id)
+    } else {
+        let sorter = sorter.insert(std::mem::take(&mut worker.sorter));
+        let inbox = responses.iter().flat_map(|shard| shard.to_node(id)).copied();
+        let offset_ns = |r: &Response| r.moment.offset_ns(&setup.ticks);
+        sorter.sort(inbox, setup.ticks.tick_ns, offset_ns, Response::precedes)
+    };
+    let mut arrivals = std::mem::take(&mut worker.arrivals);
+    arrivals.clear();
+    if !node.traffic.is_quiet_before(end_ns) {
+        node.traffic.take_before(end_ns, &mut arrivals);
+    }
+    // The measurement window starts and ends on boundaries, never within a tick.
+    let is_measured = setup.window().contains(&start_ns);
+    node.counters.counts[usize::from(is_measured)].arrived += arrivals.len() as u64;
+    worker.events += (arrivals.len() + due.len()) as u64;
+    if node.view.states.len() > TOUCH_SERVERS {
+        prefetch_view(node.view, due);
+        let (view, stream) = (&*node.view, &node.streams.policy);
+        with_policy!(&mut *node.index, p => p.touch_ahead(view, stream, arrivals.len()));
+    }
+
+    if setup.needs_general_loop {
+        let mut step = balancer_step!(shared, id, node, worker, &mut **node.index, true);
+        step.run_general_loop(due, &arrivals, is_boundary);
+    } else {
+        with_policy!(&mut *node.index, policy => {
+            balancer_step!(shared, id, node, worker, policy, false).run_fast_path(due, &arrivals);
+        });
+    }
+
+    worker.has_news |= schedule_wakeup(setup, start_ns, node);
+    worker.arrivals = arrivals;
+    if let Some(sorter) = sorter {
+        worker.sorter = sorter;
+    }
+}
+
+/// Sets the [`NextWakeup`] of a node that has processed its events at `now_ns`. Returns whether it
+/// has left work for the control schedule.
+#[inline(always)]
+fn schedule_wakeup(setup: &Setup, now_ns: Nanos, node: Node<'_>) -> bool {
+    let Node { wakeup, in_flight, traffic, health, .. } = node;
+    wakeup.requests_ns =
+        in_flight.timers.next_ns().min(traffic.next_ns()).min(traffic.next_client_ns());
+    if !in_flight.waiting.requests.is_empty() {
+        // Waiting requests are tried again on every boundary.
+        let boundary_ns = setup.ticks.round_up(now_ns + 1);
+        wakeup.requests_ns = wakeup.requests_ns.min(boundary_ns).min(in_flight.waiting.next_ns());
+    }
+    if health.has_news() {
+        wakeup.health_quantum = 0;
+        return true;
+    }
+    in_flight.sessions.as_ref().is_some_and(|sessions| !sessions.answered.is_empty())
+}
+
+/// Loads the view entries that the responses will update. The reads are independent, so their
+/// cache misses overlap.
+fn prefetch_view(view: &View, due: &[Response]) {
+    let read = |response: &Response| view.states[ServerId(response.server)].own;
+    std::hint::black_box(due.iter().fold(0, |sum, response| sum ^ read(response)));
+}
+
+/// One node while it processes events. The fast path uses a concrete policy type `P`, which avoids
+/// dynamic dispatch. The general loop uses `dyn Policy`.
+struct BalancerStep<'a, P: ?Sized> {
+    setup: &'a Setup,
+    start_ns: Nanos,
+    freshness: &'a Freshness,
+    links: &'a Links,
+    cookies: &'a LastServers,
+    responses: &'a [Responses],
+    id: u32,
+    view: &'a mut View,
+    policy: &'a mut P,
+    in_flight: &'a mut InFlight,
+    streams: &'a mut NodeStreams,
+    counters: &'a mut NodeCounters,
+    worker: &'a mut WorkerBuffers,
+    health: &'a mut HealthRules,
+    traffic: &'a mut Traffic,
+}
+
+impl<P: Policy + ?Sized> BalancerStep<'_, P> {
+    fn is_measured(&self, arrived_ns: Nanos) -> bool {
+        self.setup.window().contains(&arrived_ns)
+    }
+
+    /// Checks that the policy chose an eligible server. Priority levels and zones are exempt,
+    /// because they also use other servers in panic mode.
+    fn check_choice(&self, candidates: &Candidates<'_>, chosen: Option<ServerId>) {
+        debug_assert!(
+            self.setup.sets.is_some()
+                || chosen.is_none_or(|server| candidates.is_eligible(server.0, false)),
+            "the policy {} has chosen {chosen:?}, which is not eligible",
+            self.setup.policy.name()
+        );
+    }
+
+    /// Returns the server that holds the session of the request, or else the choice of the policy.
+    fn choose(
+        &mut self,
+        at_ns: Nanos,
+        request: &ClientRequest,
+        exclude: Option<ServerId>,
+    ) -> Option<ServerId> {
+        let sticky = self.sticky_server(at_ns, request.session, exclude);
+        sticky.or_else(|| self.select(at_ns, request, exclude))
+    }
+
+    /// Fills in the fields of a request that depend on its client: connection, demand and key.
+    /// Returns the server to which its connection or session is bound.
+    #[inline(never)]
+    fn bind_client(&mut self, request: &mut ClientRequest) -> Option<ServerId> {
+        let ClientRequest { arrived_ns, demand, key, session, .. } = *request;
+        let number = self.setup.workload.sessions.map(|_| session.number);
+        let connections = self.health.connections.as_mut();
+        request.connection = connections.map_or(0, |all| all.draw(self.setup, number, arrived_ns));
+        request.demand = self.setup.demand_of(demand, key, session, request.client);
+        request.key = if self.setup.hashes_sessions { session.id() } else { key };
+        let connected = self.health.connected(request.connection, arrived_ns);
+        connected.or_else(|| self.sticky_server(arrived_ns, session, None))
+    }
+
+    fn sticky_server(
+        &self,
+        at_ns: Nanos,
+        session: Session,
+        exclude: Option<ServerId>,
+    ) -> Option<ServerId> {
+        let sessions = self.in_flight.sessions.as_ref()?;
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, exclude);
+        sessions.keeper(self.setup, self.cookies, session, &candidates)
+    }
+
+    #[inline]
+    fn select(
+        &mut self,
+        at_ns: Nanos,
+        request: &ClientRequest,
+        exclude: Option<ServerId>,
+    ) -> Option<ServerId> {
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, exclude)
+            .with_key(request.key)
+            .within_pool()
+            .with_slow_starts(self.health.slow_starts(at_ns));
+        if self.setup.needs.prompts {
+            self.policy.ask(self.setup.prompt(request.demand, request.key));
+        }
+        if candidates.choosable() == 0 {
+            return None;
+        }
+        let chosen = self.policy.choose(&candidates, &mut self.streams.policy);
+        self.check_choice(&candidates, chosen);
+        chosen
+    }
+
+    /// Returns the fallback server for a request without an eligible server, if the scenario allows
+    /// one.
+    #[inline(always)]
+    fn choose_fallback(&mut self, at_ns: Nanos) -> Option<ServerId> {
+        std::hint::cold_path();
+        if !matches!(self.setup.health.on_no_server, OnNoServer::LeastBad) {
+            return None;
+        }
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, None).within_pool();
+        let server = fallback::choose(self.view, &candidates, &mut self.streams.policy)?;
+        self.counters.least_bad += 1;
+        Some(server)
+    }
+
+    #[inline]
+    fn record_send(&mut self, at_ns: Nanos, server: ServerId) {
+        let state = self.view.count_own(server, true);
+        self.policy.on_send(server, &state, at_ns);
+    }
+
+    #[inline(always)]
+    fn send(&mut self, at_ns: Nanos, server: ServerId, request: u64, attempt: u32, demand: u64) {
+        self.count_sent(server.0);
+        self.post(at_ns, server, attempt, Message::Attempt { request, demand });
+    }
+
+    #[inline(always)]
+    fn count_sent(&mut self, server: u32) {
+        self.counters.dispatched += 1;
+        self.counters.crossed += u64::from(self.setup.crosses(self.id, server));
+    }
+
+    /// Sends a message of any kind to a server.
+    #[inline(always)]
+    fn post(&mut self, at_ns: Nanos, server: ServerId, number: u32, message: Message) {
+        let delay_ns = self.setup.to_server_ns(self.id, server.0, &mut self.streams.network);
+        let (tick, offset_ns) = self.setup.ticks.split(at_ns + delay_ns);
+        self.worker.outbox.push(tick, Dispatch::new(offset_ns, self.id, server.0, number, message));
+    }
+
+    fn forget_attempt(&mut self, server: ServerId, response: &AttemptResult) {
+        let state = self.view.count_own(server, false);
+        self.policy.on_response(server, &state, response);
+    }
+}

@@ -1,0 +1,21 @@
+//! Disaggregated LLM serving: a prefill server processes the prompt, then a decode server generates
+//! the response. A retry starts with the prefill again.
+
+use super::BalancerStep;
+use crate::base::time::Nanos;
+use crate::model::result::Outcome;
+use crate::policy::Policy;
+
+impl BalancerStep<'_, dyn Policy> {
+    #[cold]
+    pub(super) fn start_decode(&mut self, at_ns: Nanos, slot: u32) {
+        let request = self.in_flight.attempts.history(slot).request;
+        self.policy.ask_for_decoder(true);
+        let server = self.select(at_ns, &request, None);
+        self.policy.ask_for_decoder(false);
+        match server {
+            Some(server) => self.start_attempt(at_ns, slot, server, false),
+            None => self.end_request(at_ns, slot, Outcome::Rejected),
+        }
+    }
+}

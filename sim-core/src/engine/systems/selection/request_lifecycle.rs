@@ -1,0 +1,513 @@
+//! The general loop: the life of a request, from its arrival through retries and hedges to its
+//! outcome.
+//!
+//! **Retries.** When the last open attempt of a request fails, the request is retried if all of
+//! these hold, checked in this order: the reason is in `retry_on`, it has had fewer than `max`
+//! retries, the retry would start before the deadline, the limit on concurrent retries is not
+//! reached, and the retry budget allows it. Otherwise the request ends with the outcome of that
+//! attempt. The budget is charged before the backoff. If the retry must go to the same server
+//! (`avoid = "others"`), the request counts toward the load of that server during the backoff, as
+//! in HAProxy.
+//!
+//! **Hedges** are additional attempts for a request whose response is late. Each goes to a server
+//! that has not had the request yet, and the first successful response wins. The delay until the
+//! next hedge restarts with every attempt.
+
+use std::iter::Peekable;
+
+use super::BalancerStep;
+use crate::base::ids::ServerId;
+use crate::base::time::Nanos;
+use crate::config::{Avoid, RetryConcurrency};
+use crate::messages::attempt_result::AttemptResult;
+use crate::messages::load_signal::SignalMessage;
+use crate::messages::{Message, Response, ServiceTime, Status};
+use crate::model::failure::FailureKind;
+use crate::model::result::{LoggedRequest, Outcome};
+use crate::model::session::Session;
+use crate::node::requests::InFlight;
+use crate::node::requests::attempts::Attempt;
+use crate::node::requests::timers::{Timer, TimerKind};
+use crate::node::requests::waiting::ClientRequest;
+use crate::node::sessions::Visit;
+use crate::node::traffic::Arrival;
+use crate::policy::Policy;
+use crate::policy::view::Candidates;
+use crate::policy::view::barred::Reasons;
+
+/// The time of the next event [ns], or `Nanos::MAX` if there is none.
+fn first_ns<T>(events: &mut Peekable<impl Iterator<Item = (Nanos, T)>>) -> Nanos {
+    events.peek().map_or(Nanos::MAX, |&(at_ns, _)| at_ns)
+}
+
+impl BalancerStep<'_, dyn Policy> {
+    /// Processes the events of one tick in time order. Simultaneous events are processed in this
+    /// order: load signals, responses, timers, arrivals.
+    #[inline(never)]
+    pub(super) fn run_general_loop(
+        &mut self,
+        due: &[Response],
+        arrivals: &[Arrival],
+        is_boundary: bool,
+    ) {
+        let (start_ns, ticks) = (self.start_ns, self.setup.ticks);
+        let end_ns = start_ns + ticks.tick_ns;
+        let at_offset = |offset_ns: u32| start_ns + Nanos::from(offset_ns);
+        let notes = self.responses.iter().flat_map(|shard| shard.notes_to(self.id));
+        let mut notes: Vec<&SignalMessage> = notes.collect();
+        notes.sort_unstable_by_key(|note| note.order());
+        let mut notes = notes.into_iter().map(|note| (at_offset(note.offset_ns), note)).peekable();
+        let due = due.iter().map(|r| (at_offset(r.moment.offset_ns(&ticks)), r));
+        let mut due = due.peekable();
+        let mut arrivals = arrivals.iter().map(|arrival| (arrival.at_ns, arrival)).peekable();
+        if is_boundary {
+            self.serve_waiting(start_ns);
+        }
+        loop {
+            let timer_ns = self.next_timer_ns();
+            let message_ns = first_ns(&mut notes).min(first_ns(&mut due));
+            let at_ns = message_ns.min(timer_ns).min(first_ns(&mut arrivals));
+            if at_ns >= end_ns {
+                return;
+            }
+            self.worker.events += 1;
+            if let Some((_, note)) = notes.next_if(|next| next.0 == at_ns) {
+                self.on_load_signal(at_ns, note);
+            } else if let Some((_, response)) = due.next_if(|next| next.0 == at_ns) {
+                self.on_response(at_ns, response);
+            } else if at_ns == timer_ns {
+                self.on_next_timer(at_ns);
+            } else if let Some((_, arrival)) = arrivals.next() {
+                self.on_arrival(arrival, None);
+            }
+        }
+    }
+
+    fn on_load_signal(&mut self, at_ns: Nanos, note: &SignalMessage) {
+        if !self.health.is_running || self.links.cut_to_node(note.server, self.id) {
+            return;
+        }
+        self.counters.notes += u64::from(note.kind.is_alone());
+        self.policy.on_note(note, at_ns);
+    }
+
+    #[inline]
+    pub(super) fn on_response(&mut self, at_ns: Nanos, response: &Response) {
+        let Response { server, attempt: number, request, moment, .. } = *response;
+        let status = moment.status();
+        if response.answers_check() {
+            if !self.links.cut_to_node(server, self.id) {
+                self.health.check_answered(ServerId(server), number, at_ns, status);
+            }
+            return;
+        }
+        let slot = request as u32;
+        let Some(attempt) = self.in_flight.attempts.awaited(slot, number) else {
+            if status == Status::Ok && self.setup.has_active_clients {
+                self.counters.efforts.wasted_ns +=
+                    u128::from(self.service_time(response).service_ns);
+                self.counters.efforts.unawaited += 1;
+            }
+            return;
+        };
+        if self.links.cut_to_node(attempt.server.0, self.id) {
+            self.counters.answers_cut += 1;
+            return;
+        }
+        self.health.response(attempt.sent_ns, attempt.server, at_ns, Some(status), self.view);
+        self.end_attempt(at_ns, slot, &attempt, Some(status));
+        if self.setup.has_affinity {
+            self.record_response(at_ns, slot, &attempt, response);
+        }
+        if status == Status::Full {
+            self.view.mark_full(attempt.server);
+        }
+        match FailureKind::of(status) {
+            None if server < self.setup.prefill_servers => self.start_decode(at_ns, slot),
+            None => self.succeed(at_ns, slot, &attempt),
+            Some(kind) => self.attempt_failed(at_ns, slot, &attempt, kind),
+        }
+        self.serve_waiting(at_ns);
+    }
+
+    /// The service time of a successful response that arrives in the current tick.
+    fn service_time(&self, response: &Response) -> ServiceTime {
+        let recorded = self.responses.iter().find_map(|shard| shard.service_time(response));
+        recorded.unwrap_or_default()
+    }
+
+    /// Records which server holds the session, and the token timings of the response.
+    #[cold]
+    fn record_response(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, response: &Response) {
+        let status = response.moment.status();
+        let ClientRequest { arrived_ns, demand, session, .. } =
+            self.in_flight.attempts.history(slot).request;
+        if let (Some(sessions), Status::Ok | Status::Failed) =
+            (&mut self.in_flight.sessions, status)
+        {
+            sessions.answered.push(Visit { at_ns, session, server: attempt.server });
+        }
+        let is_decoding =
+            self.setup.workload.tokens.is_some() && attempt.server.0 >= self.setup.prefill_servers;
+        if is_decoding && status == Status::Ok && self.is_measured(arrived_ns) {
+            let times_ns = [at_ns - arrived_ns, self.service_time(response).writing_ns];
+            self.worker.tokens.record(self.setup, demand, times_ns);
+        }
+    }
+
+    #[cold]
+    fn record_placement(&mut self, at_ns: Nanos, slot: u32, sent: &Attempt, begins: bool) {
+        let ClientRequest { demand, key, session, .. } =
+            self.in_flight.attempts.history(slot).request;
+        if self.setup.needs.prompts {
+            self.policy.on_prompt(sent.server, self.setup.prompt(demand, key), begins);
+        }
+        if let (Some(sessions), true) = (&mut self.in_flight.sessions, begins && !sent.is_hedge) {
+            sessions.send(self.setup, &Visit { at_ns, session, server: sent.server });
+        }
+    }
+
+    #[inline]
+    fn succeed(&mut self, at_ns: Nanos, slot: u32, answered: &Attempt) {
+        let arrived_ns = self.in_flight.arrived_ns(slot);
+        if self.is_measured(arrived_ns) {
+            let first_ns = self.in_flight.attempts.first_sent_ns(slot);
+            self.counters.queued_ns += u128::from(first_ns - arrived_ns);
+        }
+        self.counters.efforts.hedges_won += u64::from(answered.is_hedge);
+        let cancels = self.setup.workload.attempts.hedge.as_ref().is_some_and(|hedge| hedge.cancel);
+        while let Some(loser) = self.in_flight.attempts.newest_awaited(slot) {
+            self.health.abandon(loser.server, loser.sent_ns);
+            self.end_attempt(at_ns, slot, &loser, None);
+            self.cancel(at_ns, &loser, cancels);
+        }
+        let request = self.in_flight.end(slot);
+        self.end(at_ns, &request, Outcome::Ok, Some(answered));
+    }
+
+    /// Acts on an expired timer. Timers are never canceled, so its request may have ended or moved
+    /// on.
+    pub(super) fn on_timer(&mut self, timer: &Timer) {
+        let Timer { at_ns, kind, number, slot } = *timer;
+        match kind {
+            TimerKind::Deadline | TimerKind::Retry if !self.in_flight.is_named(slot, number) => {}
+            TimerKind::Deadline => {
+                self.time_out(at_ns, slot, self.setup.workload.attempts.blames_late_servers());
+            }
+            TimerKind::HangUp => self.hang_up(at_ns, Session { number: slot, earlier: number }),
+            TimerKind::Retry => {
+                self.hold(slot, false);
+                self.retry(at_ns, slot);
+            }
+            TimerKind::GiveUp => {
+                let awaited = self.in_flight.attempts.awaited(slot, number);
+                let is_connected =
+                    |sent: &Attempt| !self.setup.is_connecting(sent.server, sent.sent_ns);
+                let Some(attempt) = awaited.filter(is_connected) else { return };
+                self.give_up(at_ns, slot, &attempt, Some(Status::TimedOut), true);
+                self.counters.efforts.attempts_timed_out += 1;
+                self.attempt_failed(at_ns, slot, &attempt, FailureKind::TimedOut);
+                self.serve_waiting(at_ns);
+            }
+            TimerKind::Hedge => {
+                let InFlight { attempts, hedging, .. } = &mut *self.in_flight;
+                if !attempts.is_newest(slot, number) || !attempts.is_awaiting(slot) {
+                    return;
+                }
+                if !hedging.as_mut().is_some_and(|hedging| hedging.budget.spend()) {
+                    self.counters.efforts.hedges_denied += 1;
+                } else if let Some(server) = self.choose_untried(at_ns, slot) {
+                    self.counters.efforts.hedges += 1;
+                    self.in_flight.attempts.history_mut(slot).hedges += 1;
+                    self.start_attempt(at_ns, slot, server, true);
+                }
+            }
+        }
+    }
+
+    /// Ends an attempt that got a response or was abandoned. Its duration feeds the hedge delay
+    /// unless it failed, because failures are misleadingly fast.
+    #[inline(always)]
+    pub(super) fn end_attempt(
+        &mut self,
+        at_ns: Nanos,
+        slot: u32,
+        attempt: &Attempt,
+        status: Option<Status>,
+    ) {
+        let Attempt { number, server, sent_ns, .. } = *attempt;
+        if self.setup.has_affinity {
+            self.record_placement(at_ns, slot, attempt, false);
+        }
+        self.in_flight.attempts.end(slot, number);
+        if let Some(hedging) = &mut self.in_flight.hedging
+            && matches!(status, Some(Status::Ok | Status::TimedOut) | None)
+        {
+            hedging.delay.measure(at_ns, at_ns - sent_ns);
+        }
+        let sent_ns = if self.setup.needs.timed_answers { sent_ns } else { 0 };
+        self.forget_attempt(server, &AttemptResult { at_ns, sent_ns, status });
+    }
+
+    pub(super) fn cancel(&mut self, at_ns: Nanos, attempt: &Attempt, is_wanted: bool) {
+        if is_wanted {
+            self.counters.efforts.cancels += 1;
+            self.post(at_ns, attempt.server, attempt.number, Message::Cancel);
+        }
+    }
+
+    #[inline]
+    pub(super) fn end_request(&mut self, at_ns: Nanos, slot: u32, outcome: Outcome) {
+        let request = self.in_flight.end(slot);
+        self.end(at_ns, &request, outcome, None);
+    }
+
+    /// Records the outcome of a request. `answered` is the attempt that succeeded, if any.
+    #[inline(always)]
+    pub(super) fn end(
+        &mut self,
+        at_ns: Nanos,
+        request: &ClientRequest,
+        outcome: Outcome,
+        answered: Option<&Attempt>,
+    ) {
+        let ClientRequest { arrived_ns, demand, key, client, .. } = *request;
+        if let Some(log) = &mut self.worker.log {
+            let sent = answered.map(|attempt| (attempt.sent_ns, attempt.server.0));
+            let (end_ns, node) = (at_ns, self.id);
+            log.push(LoggedRequest { end_ns, node, arrived_ns, sent, outcome, key });
+        }
+        if self.setup.callers.is_some() {
+            self.worker.ended.push((at_ns, request.session, outcome));
+        }
+        let is_measured = self.is_measured(arrived_ns);
+        self.counters.end_after(at_ns - arrived_ns, is_measured, outcome, self.worker);
+        self.worker.kinds.record(self.setup, (demand, client), arrived_ns..at_ns, outcome);
+        if outcome == Outcome::TimedOut && is_measured && self.setup.parts.counts_tokens() {
+            self.worker.tokens.wait(self.setup, demand, at_ns - arrived_ns);
+        }
+        if let (Some(clients), Some(client)) = (&mut self.traffic.clients, client) {
+            clients.think(client, at_ns);
+        }
+    }
+
+    fn attempt_failed(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, kind: FailureKind) {
+        let history = self.in_flight.attempts.history_mut(slot);
+        (history.last, history.last_server) = (kind, attempt.server);
+        let is_retried = self.setup.workload.attempts.retries.on.contains(&kind);
+        if self.in_flight.attempts.is_awaiting(slot) {
+            return;
+        }
+        let start_ns = if is_retried { self.plan_retry(at_ns, slot) } else { None };
+        let Some(start_ns) = start_ns else {
+            return self.end_request(at_ns, slot, kind.outcome());
+        };
+        self.in_flight.note_retry(slot);
+        if start_ns == at_ns {
+            return self.retry(at_ns, slot);
+        }
+        let number = self.in_flight.name(slot);
+        let timer = Timer { at_ns: start_ns, kind: TimerKind::Retry, number, slot };
+        self.in_flight.timers.set(timer);
+        self.hold(slot, true);
+    }
+
+    /// Begins or ends counting a request toward the load of its last server, during the backoff of
+    /// a retry that must go to that server.
+    pub(super) fn hold(&mut self, slot: u32, begins: bool) {
+        if self.setup.workload.attempts.retries.avoid == Avoid::Others {
+            let server = self.in_flight.attempts.history(slot).last_server;
+            self.policy.on_report(server, &self.view.hold(server, begins));
+        }
+    }
+
+    /// Decides whether to retry a request whose last attempt has failed. Returns the start time of
+    /// the retry [ns].
+    fn plan_retry(&mut self, at_ns: Nanos, slot: u32) -> Option<Nanos> {
+        let rules = &self.setup.workload.attempts.retries;
+        let retries = self.in_flight.attempts.history(slot).retries;
+        if retries >= rules.max {
+            return None;
+        }
+        let backoff = rules.backoff.as_ref();
+        let wait_ns = backoff.map_or(0, |b| b.wait_ns(retries, &mut self.streams.backoff));
+        let start_ns = at_ns.saturating_add(wait_ns);
+        // A simultaneous deadline would end the retry.
+        if wait_ns > 0 && start_ns >= self.in_flight.deadline_ns(slot) {
+            return None;
+        }
+        let has_room = rules.concurrency.is_none_or(|RetryConcurrency { share_ppm, min }| {
+            let requests = (self.in_flight.len + self.in_flight.waiting.requests.len()) as u64;
+            let share = u64::from(share_ppm) * requests / 1_000_000;
+            let others = self.in_flight.retrying - u32::from(retries > 0);
+            u64::from(others) < share.max(min.into())
+        });
+        let is_allowed = has_room && self.in_flight.budget.spend();
+        self.counters.retries_denied += u64::from(!is_allowed);
+        is_allowed.then_some(start_ns)
+    }
+
+    fn retry(&mut self, at_ns: Nanos, slot: u32) {
+        let history = self.in_flight.attempts.history(slot);
+        let (kind, last) = (history.last, history.last_server);
+        let request = history.request;
+        let connected = self.health.connected(request.connection, at_ns);
+        let server = connected.or_else(|| match self.setup.workload.attempts.retries.avoid {
+            Avoid::Nobody => self.choose(at_ns, &request, None),
+            Avoid::Last => {
+                self.choose(at_ns, &request, Some(last).filter(|_| self.setup.servers > 1))
+            }
+            Avoid::Tried => self.choose_untried(at_ns, slot),
+            Avoid::Others => Some(last),
+            Avoid::Redraw(draws) => self.redraw(at_ns, slot, draws),
+        });
+        let Some(server) = server else {
+            return self.end_request(at_ns, slot, kind.outcome());
+        };
+        self.counters.retried += 1;
+        self.counters.efforts.retried_for[kind as usize] += 1;
+        self.start_attempt(at_ns, slot, server, false);
+    }
+
+    /// Selects a server, and selects again up to `draws` times while the choice has already had the
+    /// request.
+    fn redraw(&mut self, at_ns: Nanos, slot: u32, draws: u32) -> Option<ServerId> {
+        let request = self.in_flight.attempts.history(slot).request;
+        let mut server = self.choose(at_ns, &request, None)?;
+        for _ in 0..draws {
+            if !self.in_flight.attempts.tried(slot).any(|tried| tried == server) {
+                break;
+            }
+            server = self.choose(at_ns, &request, None)?;
+        }
+        Some(server)
+    }
+
+    /// Selects a server that has not had the request yet, by excluding the others during the
+    /// selection.
+    fn choose_untried(&mut self, at_ns: Nanos, slot: u32) -> Option<ServerId> {
+        for server in self.in_flight.attempts.tried(slot) {
+            self.view.bar(server, Reasons::TRIED);
+        }
+        let request = self.in_flight.attempts.history(slot).request;
+        let chosen = self.choose(at_ns, &request, None);
+        for server in self.in_flight.attempts.tried(slot) {
+            if self.view.unbar(server, Reasons::TRIED) {
+                self.policy.on_report(server, &self.view.states[server]);
+            }
+        }
+        chosen
+    }
+
+    #[inline]
+    pub(super) fn start_attempt(
+        &mut self,
+        at_ns: Nanos,
+        slot: u32,
+        server: ServerId,
+        is_hedge: bool,
+    ) {
+        let Self { setup, in_flight, .. } = self;
+        let number = in_flight.next_number();
+        let earlier = in_flight.attempts.history(slot).count as usize;
+        let attempt = Attempt { number, server, sent_ns: at_ns, is_hedge };
+        in_flight.attempts.add(slot, attempt);
+        let mut set = |kind, after_ns| {
+            let at_ns = at_ns.saturating_add(after_ns);
+            if at_ns < setup.over_ns() {
+                in_flight.timers.set(Timer { at_ns, kind, number, slot });
+            }
+        };
+        if let Some(timeout_ns) = setup.workload.attempts.retries.attempt_timeout_ns {
+            set(TimerKind::GiveUp, timeout_ns);
+        }
+        let (hedge, history) = (&setup.workload.attempts.hedge, in_flight.attempts.history(slot));
+        if let (Some(hedge), Some(hedging)) = (hedge, &mut in_flight.hedging)
+            && history.hedges < hedge.max
+            && let Some(delay_ns) = hedging.delay.delay_ns(at_ns)
+        {
+            set(TimerKind::Hedge, delay_ns);
+        }
+        let ClientRequest { demand, connection, client, .. } = history.request;
+        let connection = (!is_hedge).then_some(connection);
+        let opens = self.health.connect(setup, connection, server, at_ns, self.counters);
+        let demand = setup.sent_demand((demand, client), earlier, server, opens);
+        if setup.has_affinity {
+            self.record_placement(at_ns, slot, &attempt, true);
+        }
+        self.record_send(at_ns, server);
+        self.health.sent(server, at_ns, self.view);
+        self.send(at_ns, server, slot.into(), number, demand);
+    }
+
+    #[inline]
+    pub(super) fn on_arrival(&mut self, arrival: &Arrival, client: Option<u32>) {
+        let Arrival { at_ns, demand, key, session } = *arrival;
+        let connection = 0;
+        let mut request =
+            ClientRequest { arrived_ns: at_ns, demand, key, session, client, connection };
+        let is_known = self.setup.knows_clients;
+        let mut server = if is_known { self.bind_client(&mut request) } else { None };
+        self.in_flight.budget.earn();
+        if let Some(hedging) = &mut self.in_flight.hedging {
+            hedging.budget.earn();
+        }
+        if self.enforce_limits(&request) {
+            return;
+        }
+        if server.is_none() && self.in_flight.waiting.requests.is_empty() {
+            server = self.choose_first(at_ns, &request);
+        }
+        if let Some(server) = server {
+            return self.start_request(at_ns, &request, server);
+        }
+        if self.in_flight.waiting.push(request, self.view.healthy() > 0) {
+            self.health.track.detection.queued += 1;
+        } else {
+            self.end(at_ns, &request, Outcome::Rejected, None);
+        }
+    }
+
+    /// Selects the server for the first attempt. Selects once more if a server in slow start
+    /// declines, and uses the fallback server if none is eligible.
+    #[inline(always)]
+    pub(super) fn choose_first(
+        &mut self,
+        at_ns: Nanos,
+        request: &ClientRequest,
+    ) -> Option<ServerId> {
+        let Some(server) = self.select(at_ns, request, None) else {
+            return self.choose_fallback(at_ns);
+        };
+        let warming = self.health.warming.as_mut().filter(|_| !self.setup.policy.scales_weights());
+        let accepts = warming.is_none_or(|warming| warming.stands(server, at_ns));
+        if accepts {
+            Some(server)
+        } else {
+            self.select(at_ns, request, Some(server)).or(Some(server))
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn start_request(
+        &mut self,
+        at_ns: Nanos,
+        request: &ClientRequest,
+        server: ServerId,
+    ) {
+        let slot = self.in_flight.begin(request);
+        self.start_attempt(at_ns, slot, server, false);
+        if !self.setup.needs.probes {
+            return;
+        }
+        let mut asked = std::mem::take(&mut self.worker.asked);
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
+        let candidates = candidates.with_key(request.key).within_pool();
+        self.policy.probes(&candidates, &mut self.streams.policy, &mut asked);
+        for server in asked.drain(..) {
+            self.post(at_ns, server, self.counters.probes as u32, Message::Probe);
+            self.counters.probes += 1;
+        }
+        self.worker.asked = asked;
+    }
+}

@@ -1,0 +1,88 @@
+//! Entry points for the event loop: a node processes one event at a time.
+
+use super::{BalancerStep, Freshness, Node, Nodes, Shared, balancer_step, schedule_wakeup};
+use crate::base::time::Nanos;
+use crate::messages::{Dispatch, Response};
+use crate::node::counters::WorkerBuffers;
+use crate::node::traffic::Arrival;
+use crate::policy::{Policy, with_policy};
+
+/// An event at a node. Simultaneous events are processed in the order of the variants.
+#[derive(Clone, Copy)]
+pub enum NodeEvent {
+    /// A response from a server arrives.
+    Response(Response),
+    /// The time in the node's `NextWakeup` is reached. The reason may no longer exist.
+    Wakeup,
+    /// A server of the calling tier sends a request.
+    Call(Arrival),
+}
+
+/// Processes one event in the general loop. Returns whether the node has left work for the next
+/// control step.
+#[inline(always)]
+pub fn on_event(
+    shared: &Shared<'_>,
+    id: u32,
+    node: Node<'_>,
+    worker: &mut WorkerBuffers,
+    at_ns: Nanos,
+    event: NodeEvent,
+) -> bool {
+    balancer_step!(shared, id, node, worker, &mut **node.index, true).on_event(at_ns, event);
+    schedule_wakeup(shared.setup, at_ns, node)
+}
+
+/// Processes one response on the fast path.
+#[inline(always)]
+pub fn on_response_fast(
+    shared: &Shared<'_>,
+    nodes: &mut Nodes<'_>,
+    worker: &mut WorkerBuffers,
+    response: &Response,
+) {
+    let (id, node) = (response.node, nodes.get(response.node as usize));
+    with_policy!(node.index, policy => {
+        balancer_step!(shared, id, node, worker, policy, false).on_single_response(response);
+    });
+}
+
+/// Processes the next request of node `id` on the fast path. Returns the time at which the attempt
+/// reaches its server [ns] and the attempt, or `None` if the request was rejected.
+#[inline(always)]
+pub fn on_arrival_fast(
+    shared: &Shared<'_>,
+    nodes: &mut Nodes<'_>,
+    worker: &mut WorkerBuffers,
+    id: u32,
+) -> Option<(Nanos, Dispatch)> {
+    let node = nodes.get(id as usize);
+    let arrival = node.traffic.take();
+    node.counters.arrive(shared.setup, arrival.at_ns);
+    with_policy!(node.index, policy => {
+        balancer_step!(shared, id, node, worker, policy, false).on_single_arrival(arrival)
+    })
+}
+
+impl BalancerStep<'_, dyn Policy> {
+    #[inline(always)]
+    fn on_event(&mut self, at_ns: Nanos, event: NodeEvent) {
+        // Waiting requests are tried once on each boundary, before any other event.
+        let waiting = &mut self.in_flight.waiting;
+        if std::mem::replace(&mut waiting.event_ns, at_ns) < at_ns
+            && !waiting.requests.is_empty()
+            && at_ns.is_multiple_of(self.setup.ticks.quantum_ns)
+        {
+            self.serve_waiting(at_ns);
+        }
+        let arrival = match event {
+            NodeEvent::Response(response) => return self.on_response(at_ns, &response),
+            NodeEvent::Wakeup if self.next_timer_ns() == at_ns => return self.on_next_timer(at_ns),
+            NodeEvent::Wakeup if self.traffic.next_ns() == at_ns => self.traffic.take(),
+            NodeEvent::Wakeup => return,
+            NodeEvent::Call(arrival) => arrival,
+        };
+        self.counters.arrive(self.setup, at_ns);
+        self.on_arrival(&arrival, None);
+    }
+}

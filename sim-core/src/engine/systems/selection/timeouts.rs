@@ -1,0 +1,57 @@
+//! Requests that are abandoned, because they timed out or their caller canceled them.
+
+use super::BalancerStep;
+use crate::base::time::Nanos;
+use crate::messages::Status;
+use crate::model::result::Outcome;
+use crate::model::session::Session;
+use crate::node::requests::attempts::Attempt;
+use crate::policy::Policy;
+
+impl BalancerStep<'_, dyn Policy> {
+    /// Ends a request as timed out. If `is_blamed`, its open attempts count as failures of their
+    /// servers.
+    pub(super) fn time_out(&mut self, at_ns: Nanos, slot: u32, is_blamed: bool) {
+        if !self.in_flight.attempts.is_awaiting(slot) {
+            self.hold(slot, false);
+        }
+        while let Some(attempt) = self.in_flight.attempts.newest_awaited(slot) {
+            self.give_up(at_ns, slot, &attempt, None, is_blamed);
+        }
+        self.end_request(at_ns, slot, Outcome::TimedOut);
+        self.serve_waiting(at_ns);
+    }
+
+    /// Abandons one attempt. `status` is `None` if the whole request is abandoned.
+    pub(super) fn give_up(
+        &mut self,
+        at_ns: Nanos,
+        slot: u32,
+        attempt: &Attempt,
+        status: Option<Status>,
+        is_blamed: bool,
+    ) {
+        self.health.give_up(attempt.server, [attempt.sent_ns, at_ns], is_blamed, self.view);
+        if let Some(connections) = &mut self.health.connections {
+            let connection = self.in_flight.attempts.history(slot).request.connection;
+            connections.give_up(connection, attempt.sent_ns);
+        }
+        self.end_attempt(at_ns, slot, attempt, status);
+        self.cancel(at_ns, attempt, self.setup.workload.attempts.cancel_on_timeout);
+    }
+
+    /// Cancels the request of a server in the calling tier, unless it has already ended.
+    #[cold]
+    pub(super) fn hang_up(&mut self, at_ns: Nanos, caller: Session) {
+        let callers = self.in_flight.callers.as_ref();
+        if let Some(&slot) = callers.and_then(|callers| callers.get(&caller)) {
+            return self.time_out(at_ns, slot, false);
+        }
+        // The oldest request is usually canceled first, so this search is short.
+        let waiting = &mut self.in_flight.waiting.requests;
+        let place = waiting.iter().position(|request| request.session == caller);
+        if let Some(request) = place.and_then(|place| waiting.remove(place)) {
+            self.end(at_ns, &request, Outcome::TimedOut, None);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Requests that wait at a node.
+//!
+//! The node tries to send them on every boundary and after every response. The oldest goes to the
+//! server that the policy selects, provided that the view shows free capacity there. After
+//! [`MISSES`] selections without free capacity, all keep waiting. A server that recovers therefore
+//! gets only as much as it can serve (see also [`crate::node::health::pacing`]).
+//!
+//! Without `on_no_server.queue`, requests wait only for one of the `max_connections`, and then
+//! proceed like new arrivals.
+
+use super::BalancerStep;
+use crate::base::time::Nanos;
+use crate::config::OnNoServer;
+use crate::model::result::Outcome;
+use crate::node::health::pacing::MISSES;
+use crate::node::requests::waiting::ClientRequest;
+use crate::policy::Policy;
+
+impl BalancerStep<'_, dyn Policy> {
+    /// Rejects or queues a new request that exceeds a concurrency limit of the node. Returns
+    /// whether it did so.
+    #[inline]
+    pub(super) fn enforce_limits(&mut self, request: &ClientRequest) -> bool {
+        let open_requests = self.in_flight.len + self.in_flight.waiting.requests.len();
+        if self.setup.health.most_under_way().is_some_and(|max| open_requests >= max) {
+            self.counters.over_limit += 1;
+            self.end(request.arrived_ns, request, Outcome::Rejected, None);
+        } else if self.setup.health.has_no_connection(open_requests) {
+            self.health.track.detection.queued += 1;
+            self.in_flight.waiting.requests.push_back(*request);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    #[inline]
+    pub(super) fn serve_waiting(&mut self, at_ns: Nanos) {
+        if !self.in_flight.waiting.requests.is_empty() {
+            self.try_waiting(at_ns);
+        }
+    }
+
+    #[inline(never)]
+    fn try_waiting(&mut self, at_ns: Nanos) {
+        let mut misses = 0;
+        while misses < MISSES
+            && !self.setup.health.has_no_connection(self.in_flight.len)
+            && let Some(&request) = self.in_flight.waiting.requests.front()
+        {
+            let connected = self.health.connected(request.connection, at_ns);
+            if !matches!(self.setup.health.on_no_server, OnNoServer::Queue { .. }) {
+                self.in_flight.waiting.requests.pop_front();
+                let bound = connected.or_else(|| self.sticky_server(at_ns, request.session, None));
+                match bound.or_else(|| self.choose_first(at_ns, &request)) {
+                    Some(server) => self.start_request(at_ns, &request, server),
+                    None => self.end(at_ns, &request, Outcome::Rejected, None),
+                }
+                continue;
+            }
+            let chosen = connected.or_else(|| self.choose(at_ns, &request, None));
+            let Some(server) = chosen else { return };
+            let state = &self.view.states[server];
+            let room = u32::from(state.capacity).saturating_sub(self.view.load(state));
+            if room == 0 {
+                misses += 1;
+                continue;
+            }
+            self.in_flight.waiting.requests.pop_front();
+            self.start_request(at_ns, &request, server);
+            if let Some(pacing) = &mut self.health.pacing {
+                pacing.send(server, room, self.view);
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The server fault system: autoscaling, and the planned changes of servers.
+
+use super::prelude::*;
+use crate::engine::autoscale::Autoscaler;
+use crate::model::result::Condition;
+
+/// Whether a fault or an autoscaler can change a server.
+pub fn is_needed(setup: &Setup) -> bool {
+    !setup.plan.servers.is_empty() || !setup.scaled.is_empty()
+}
+
+/// Adds the decisions of the autoscalers to the fault schedule in [`Setup`], then applies the
+/// server changes that are due.
+pub fn server_faults(
+    mut setup: ResMut<Setup>,
+    clock: Res<Clock>,
+    mut faults: ResMut<ServerFaults>,
+    mut next_due: ResMut<NextDue>,
+    shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
+) {
+    let next = change_servers(&mut setup, clock.quantum, &mut faults, columns(shards));
+    next_due.control_at(next);
+}
+
+/// The body of [`server_faults`]. Returns the next quantum with a change or a scaling decision.
+pub fn change_servers(
+    setup: &mut Setup,
+    quantum: u64,
+    faults: &mut ServerFaults,
+    (shards, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
+) -> u64 {
+    let ServerFaults { autoscalers, next_change } = faults;
+    let now_ns = quantum * setup.ticks.quantum_ns;
+    for autoscaler in autoscalers.iter_mut().filter(|scaler| scaler.next_due() == quantum) {
+        let changes = autoscaler.advance(quantum, |id| {
+            let servers = &mut shards[Servers::shard_of(shards, id)];
+            let index = id - servers.first;
+            let is_down =
+                matches!(servers.condition(index as usize), Condition::Down | Condition::Hanging);
+            (!is_down).then(|| servers.worked_ns(setup, index, now_ns))
+        });
+        setup.plan.add(changes);
+    }
+
+    while let Some(fault) = setup.plan.servers.get(*next_change)
+        && fault.quantum <= quantum
+    {
+        for (shard, servers) in shards.iter_mut().enumerate() {
+            let (first, end) = (servers.first, servers.first + servers.len);
+            for id in fault.first.max(first)..fault.end.min(end) {
+                if servers.change(setup, id - first, now_ns, fault.change, &mut responses[shard]) {
+                    heartbeats[shard].resume(setup, id - first, quantum);
+                }
+            }
+        }
+        *next_change += 1;
+    }
+
+    let planned = setup.plan.servers.get(*next_change).map(|fault| fault.quantum);
+    autoscalers.iter().map(Autoscaler::next_due).chain(planned).min().unwrap_or(NEVER)
+}

@@ -1,0 +1,28 @@
+//! The trace system: replays recorded requests.
+
+use super::prelude::*;
+use crate::config::Arrivals;
+
+/// Whether the scenario replays a trace.
+pub const fn is_needed(setup: &Setup) -> bool {
+    matches!(setup.workload.arrivals, Arrivals::Trace(_))
+}
+
+/// Reads the requests of the current tick from the trace and distributes them to the nodes.
+pub fn trace(
+    setup: Res<Setup>,
+    clock: Res<Clock>,
+    mut feed: ResMut<TraceFeed>,
+    mut next_due: ResMut<NextDue>,
+    nodes: Query<(&mut Traffic, &mut NextWakeup)>,
+) {
+    let end_ns = clock.now_ns() + setup.ticks.tick_ns;
+    if feed.next_ns().is_some_and(|next_ns| next_ns < end_ns) {
+        let (traffic, wakeups) = columns(nodes);
+        feed.feed(&setup.split, end_ns, traffic);
+        wakeups.fill(NextWakeup::default());
+    }
+    if let Some(next_ns) = feed.next_ns() {
+        next_due.requests_at(setup.ticks.tick_of(next_ns));
+    }
+}

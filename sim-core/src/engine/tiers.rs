@@ -1,0 +1,300 @@
+//! Multi-tier runs: the servers of one fleet call the load balancers of another.
+//!
+//! Each tier is a world of its own, with its own schedules and the same tick length. Tier 0 gets
+//! the requests of the clients, and a tier calls only tiers with higher numbers. Within a tick, the
+//! tiers run in that order. A call therefore reaches its load balancer without delay, as it does
+//! with a client library or a sidecar. A response or a cancellation takes one network hop, which is
+//! at least a tick long, so it always belongs to a later tick.
+//!
+//! With event loops, the tier with the earliest event runs until another tier could affect it.
+
+use bevy_ecs::prelude::*;
+use bevy_ecs::system::SystemState;
+
+use super::columns::columns;
+use super::components::{InFlight, NextWakeup, Servers, Traffic};
+use super::event_loop::{EventLoop, EventLoopFleet};
+use super::resources::{Clock, NextDue, Setup, Workers};
+use super::schedule::TickSchedules;
+use crate::base::ids::ServerId;
+use crate::base::time::Nanos;
+use crate::config::Scenario;
+use crate::config::setup::zones::nodes_of_callers;
+use crate::node::requests::timers::{Timer, TimerKind};
+use crate::node::traffic::Arrival;
+use crate::server::event::calls::Call;
+
+/// Runs the tiers in step and carries calls and responses between them. All lists are by tier.
+pub struct Tiers {
+    /// The delay of a response or a cancellation between two tiers [ns].
+    hop_ns: Nanos,
+    /// The tier that calls this one. The entry of tier 0 is unused.
+    caller: Vec<usize>,
+    /// The tier that each server group of this one calls.
+    callee_of_group: Vec<Vec<usize>>,
+    /// The node of this tier that each server of the calling tier uses.
+    node_of_caller: Vec<Vec<u32>>,
+    has_started: bool,
+    /// A buffer for the calls of one tier while they are delivered.
+    calls: Vec<Call>,
+}
+
+impl Tiers {
+    /// `worlds` has the world of each tier.
+    pub fn new(scenario: &Scenario, worlds: &[World]) -> Self {
+        let callers = scenario.behind.iter().map(|fleet| fleet.caller);
+        let caller: Vec<usize> = std::iter::once(0).chain(callers).collect();
+        let node_of_caller = worlds.iter().zip(&caller).map(|(world, &caller)| {
+            let setup = world.resource::<Setup>();
+            nodes_of_callers(setup.nodes, setup.zones.as_ref(), worlds[caller].resource::<Setup>())
+        });
+        Self {
+            hop_ns: scenario.hop_ns(),
+            callee_of_group: scenario.called_by_group(),
+            node_of_caller: node_of_caller.collect(),
+            caller,
+            has_started: false,
+            calls: Vec::new(),
+        }
+    }
+
+    /// Simulates the next tick in which any tier has work. Returns false if the run has ended.
+    pub fn step_schedules(&mut self, tiers: &mut [ScheduledFleet<'_>]) -> bool {
+        self.start(tiers);
+        let now_ns = tiers.iter().map(Tier::next_tick_ns).fold(Nanos::MAX, Nanos::min);
+        self.run_tick_at(now_ns, tiers)
+    }
+
+    /// Simulates up to and including the next control step of any tier. Returns false if the run
+    /// has ended.
+    pub fn step_event_loops(&mut self, tiers: &mut [EventLoopFleet<'_>]) -> bool {
+        self.start(tiers);
+        loop {
+            // The earliest tier may run until one before it can call, which takes no time, or
+            // one after it can respond, which takes a hop.
+            let (mut earliest, mut now_ns, mut until_ns) = (0, Nanos::MAX, Nanos::MAX);
+            for (number, tier) in tiers.iter().enumerate() {
+                let next_ns = tier.event_loop.next_ns;
+                if next_ns < now_ns {
+                    (earliest, until_ns, now_ns) = (number, now_ns, next_ns);
+                } else {
+                    until_ns = until_ns.min(next_ns.saturating_add(self.hop_ns));
+                }
+            }
+            if now_ns == tiers[earliest].next_tick_ns() {
+                return self.run_tick_at(now_ns, tiers);
+            }
+            tiers[earliest].run_requests(until_ns);
+            self.forward_messages(earliest, tiers);
+        }
+    }
+
+    /// Runs tick 0 of every tier on the first call.
+    fn start(&mut self, tiers: &mut [impl Tier]) {
+        if !std::mem::replace(&mut self.has_started, true) {
+            for number in 0..tiers.len() {
+                tiers[number].run_tick();
+                self.forward_messages(number, tiers);
+            }
+        }
+    }
+
+    /// Runs the tiers whose next tick starts at `now_ns`. Returns false if tier 0 has ended.
+    fn run_tick_at(&mut self, now_ns: Nanos, tiers: &mut [impl Tier]) -> bool {
+        for number in 0..tiers.len() {
+            if tiers[number].next_tick_ns() == now_ns {
+                if !tiers[number].advance_clock() && number == 0 {
+                    return false;
+                }
+                tiers[number].run_tick();
+                self.forward_messages(number, tiers);
+            }
+        }
+        true
+    }
+
+    /// Delivers the calls that tier `number` has made, and the responses that it has produced.
+    #[inline]
+    fn forward_messages(&mut self, number: usize, tiers: &mut [impl Tier]) {
+        let (callers, rest) = tiers.split_at_mut(number);
+        let [tier, callees @ ..] = rest else { return };
+        let source = tier.port();
+
+        for calls in source.servers.iter_mut().filter_map(Servers::calls) {
+            if self.calls.is_empty() {
+                std::mem::swap(&mut self.calls, calls);
+            } else {
+                self.calls.append(calls);
+            }
+        }
+        if !self.calls.is_empty() {
+            self.calls.sort_unstable();
+            let callee_of = |call: &Call| {
+                self.callee_of_group[number][source.setup.group_of(ServerId(call.caller.number))]
+            };
+            for calls in self.calls.chunk_by(|a, b| callee_of(a) == callee_of(b)) {
+                let callee = callee_of(&calls[0]);
+                let mut port = callees[callee - number - 1].port();
+                for call in calls {
+                    let node = self.node_of_caller[callee][call.caller.number as usize];
+                    port.receive_call(call, node, self.hop_ns);
+                }
+            }
+            self.calls.clear();
+        }
+
+        let Some(caller) = callers.get_mut(self.caller[number]) else { return };
+        for worker in source.workers.0.iter_mut().filter(|worker| !worker.ended.is_empty()) {
+            let mut port = caller.port();
+            while let Some((at_ns, session, outcome)) = worker.ended.pop() {
+                let (at_ns, shard) =
+                    (at_ns + self.hop_ns, Servers::shard_of(port.servers, session.number));
+                port.servers[shard].end_call(port.setup, at_ns, session, outcome);
+                port.wake_at(at_ns);
+            }
+        }
+    }
+}
+
+/// A fleet as a tier, whether the schedules or the event loop run it.
+trait Tier {
+    /// The start of the next tick in which it has work [ns].
+    fn next_tick_ns(&self) -> Nanos;
+
+    /// Moves to that tick. Returns false if the fleet has ended its run.
+    fn advance_clock(&mut self) -> bool;
+
+    fn run_tick(&mut self);
+
+    fn port(&mut self) -> Port<'_>;
+}
+
+/// The part of a fleet that other tiers read and write.
+struct Port<'a> {
+    setup: &'a Setup,
+    next_due: &'a mut NextDue,
+    event_loop: Option<&'a mut EventLoop>,
+    workers: &'a mut Workers,
+    servers: &'a mut [Servers],
+    traffic: &'a mut [Traffic],
+    in_flight: &'a mut [InFlight],
+    wakeups: &'a mut [NextWakeup],
+}
+
+impl Port<'_> {
+    /// Makes the fleet process an event at `at_ns`.
+    #[inline]
+    fn wake_at(&mut self, at_ns: Nanos) {
+        match &mut self.event_loop {
+            Some(event_loop) => event_loop.next_ns = event_loop.next_ns.min(at_ns),
+            None => self.next_due.requests_at(self.setup.ticks.tick_of(at_ns)),
+        }
+    }
+
+    /// Hands a call to `node`. A call without a demand cancels an earlier one.
+    #[inline]
+    fn receive_call(&mut self, &Call { at_ns, caller, demand }: &Call, node: u32, hop_ns: Nanos) {
+        if let Some(demand) = demand {
+            let key = self.setup.key_of_call(demand);
+            let arrival = Arrival { at_ns, demand, key, session: caller };
+            if let Some(event_loop) = &mut self.event_loop {
+                event_loop.push_call(node, arrival);
+            } else {
+                self.traffic[node as usize].hand(node, arrival);
+                self.wakeups[node as usize].requests_ns = 0;
+            }
+            return self.wake_at(at_ns);
+        }
+        let at_ns = at_ns + hop_ns;
+        let timer =
+            Timer { at_ns, kind: TimerKind::HangUp, number: caller.earlier, slot: caller.number };
+        // If nodes can crash, the call may have failed over to any other node.
+        let can_crash = !self.setup.plan.nodes.is_empty();
+        for node in if can_crash { 0..self.setup.nodes } else { node..node + 1 } {
+            self.in_flight[node as usize].timers.set(timer);
+            let wakeup = &mut self.wakeups[node as usize];
+            wakeup.requests_ns = wakeup.requests_ns.min(at_ns);
+            if let Some(event_loop) = &mut self.event_loop {
+                event_loop.wake_node(node, at_ns);
+            }
+        }
+        self.wake_at(at_ns);
+    }
+}
+
+/// The system parameters that make up a [`Port`].
+pub type PortParams = (
+    Res<'static, Setup>,
+    ResMut<'static, NextDue>,
+    ResMut<'static, Workers>,
+    Query<'static, 'static, &'static mut Servers>,
+    Query<'static, 'static, (&'static mut Traffic, &'static mut InFlight, &'static mut NextWakeup)>,
+);
+
+/// A fleet that its schedules run.
+pub struct ScheduledFleet<'a> {
+    pub world: &'a mut World,
+    pub schedules: &'a mut TickSchedules,
+    pub port: &'a mut SystemState<PortParams>,
+}
+
+impl Tier for ScheduledFleet<'_> {
+    fn next_tick_ns(&self) -> Nanos {
+        self.world.resource::<Clock>().next_tick_ns(self.world.resource())
+    }
+
+    fn advance_clock(&mut self) -> bool {
+        self.schedules.advance_clock(self.world)
+    }
+
+    fn run_tick(&mut self) {
+        self.schedules.run_tick(self.world);
+    }
+
+    fn port(&mut self) -> Port<'_> {
+        let (setup, next_due, workers, shards, nodes) =
+            self.port.get_mut(self.world).expect("the world has all resources");
+        let (traffic, in_flight, wakeups) = columns(nodes);
+        Port {
+            setup: setup.into_inner(),
+            next_due: next_due.into_inner(),
+            event_loop: None,
+            workers: workers.into_inner(),
+            servers: columns(shards),
+            traffic,
+            in_flight,
+            wakeups,
+        }
+    }
+}
+
+impl Tier for EventLoopFleet<'_> {
+    fn next_tick_ns(&self) -> Nanos {
+        self.clock.next_tick_ns(self.next_due)
+    }
+
+    fn advance_clock(&mut self) -> bool {
+        Self::advance_clock(self)
+    }
+
+    /// Processes no request event, because the other tiers must first see the effects of the
+    /// control step. Running the requests until time 0 only finds the next event.
+    fn run_tick(&mut self) {
+        self.run_control();
+        self.run_requests(0);
+    }
+
+    #[inline]
+    fn port(&mut self) -> Port<'_> {
+        Port {
+            setup: self.setup,
+            next_due: self.next_due,
+            event_loop: Some(self.event_loop),
+            workers: self.workers,
+            servers: self.servers,
+            traffic: self.traffic,
+            in_flight: self.in_flight,
+            wakeups: self.wakeups,
+        }
+    }
+}
