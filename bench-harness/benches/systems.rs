@@ -1,0 +1,184 @@
+//! The cost of each core system: heartbeat, merge, gossip, selection and completion.
+//!
+//! Each benchmark warms up a fleet and keeps running its real schedules. Two extra systems start
+//! and stop a stopwatch around the system under test, so it always sees the input and the cache
+//! contents of a real run. The time includes bevy's cost of calling it.
+//!
+//! One iteration is one tick on one thread. The elements of the throughput are named at each group.
+//!
+//! ```text
+//! cargo bench -p bench-harness --bench systems -- merge
+//! ```
+
+#![expect(clippy::disallowed_types, reason = "speed is measured against the wall clock")]
+
+use std::time::{Duration, Instant};
+
+use bench_harness::fleet;
+use bevy_ecs::prelude::*;
+use criterion::{
+    BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
+};
+use sim_core::base::time::{MILLISECOND, Nanos, SECOND, seconds};
+use sim_core::config::{Fanout, GossipConfig, Scenario};
+use sim_core::engine::resources::{Clock, Setup};
+use sim_core::engine::schedule::{Phase, TickSchedules};
+use sim_core::engine::simulation::Options;
+use sim_core::engine::spawn::{Driver, spawn_fleet};
+
+/// Multiples of 200, so that a whole number of heartbeats is sent per tick on average.
+const SERVERS: [u32; 3] = [1_000, 10_000, 100_000];
+const NODES: u32 = 8;
+/// A policy that samples two servers, and one that keeps all servers in a min-heap.
+const POLICIES: [&str; 2] = ["two_choices", "lowest_latency"];
+/// Two heartbeat intervals or twenty service times: every view is complete and servers are busy.
+const WARM_UP_NS: Nanos = 200 * MILLISECOND;
+/// 40 ticks, so that 40 nodes start one round per tick on average.
+const GOSSIP_INTERVAL_NS: Nanos = 20 * MILLISECOND;
+
+/// Elements: heartbeats sent.
+fn heartbeat(c: &mut Criterion) {
+    bench_system(c, "heartbeat", Phase::Heartbeat, by_servers(&POLICIES[..1]), |scenario| {
+        f64::from(scenario.server_count()) / seconds(scenario.heartbeat.interval_ns)
+    });
+}
+
+/// Elements: heartbeats merged into a view.
+fn merge(c: &mut Criterion) {
+    let cases = by_servers(&POLICIES);
+    bench_system(c, "merge", Phase::Merge, cases, Scenario::heartbeats_received_per_s);
+}
+
+/// Elements: gossip rounds. Each of 1,000 servers reports to one node, and gossip tells the others.
+fn gossip(c: &mut Criterion) {
+    let cases = [40, 200, 1_000].map(|nodes| {
+        let mut scenario = endless_scenario(1_000, nodes, POLICIES[0]);
+        scenario.heartbeat.fanout = Fanout::Home(1);
+        scenario.gossip =
+            Some(GossipConfig { interval_ns: GOSSIP_INTERVAL_NS, ..GossipConfig::default() });
+        (BenchmarkId::new("nodes", nodes), scenario)
+    });
+    bench_system(c, "gossip", Phase::Gossip, cases.into(), |scenario| {
+        f64::from(scenario.nodes.count) / seconds(GOSSIP_INTERVAL_NS)
+    });
+}
+
+/// Elements: requests. Each is one selection and one response.
+fn selection(c: &mut Criterion) {
+    bench_system(c, "selection", Phase::Selection, by_servers(&POLICIES), Scenario::arrivals_per_s);
+}
+
+/// Elements: attempts served.
+fn completion(c: &mut Criterion) {
+    let cases = by_servers(&POLICIES[..1]);
+    bench_system(c, "completion", Phase::Completion, cases, Scenario::arrivals_per_s);
+}
+
+/// One case for each policy and server count.
+fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Scenario)> {
+    let cases = |&policy: &&str| {
+        SERVERS
+            .map(|count| (BenchmarkId::new(policy, count), endless_scenario(count, NODES, policy)))
+    };
+    policies.iter().flat_map(cases).collect()
+}
+
+/// A scenario that lasts longer than any benchmark: one simulated day.
+fn endless_scenario(servers: u32, nodes: u32, policy: &str) -> Scenario {
+    Scenario { duration_ns: 86_400 * SECOND, ..fleet::scenario(servers, nodes, policy, 1) }
+}
+
+fn bench_system(
+    c: &mut Criterion,
+    name: &str,
+    phase: Phase,
+    cases: Vec<(BenchmarkId, Scenario)>,
+    elements_per_s: impl Fn(&Scenario) -> f64,
+) {
+    let mut group = c.benchmark_group(name);
+    group.sampling_mode(SamplingMode::Flat);
+    for (id, scenario) in cases {
+        let elements_per_tick = elements_per_s(&scenario) * seconds(scenario.engine.tick_ns);
+        group.throughput(Throughput::Elements(elements_per_tick.round() as u64));
+        // The fleet is built on first use, so that a filter on the command line skips the warm-up.
+        let mut fleet = None;
+        group.bench_function(id, |b| {
+            let fleet = fleet.get_or_insert_with(|| TimedFleet::warmed_up(&scenario, phase));
+            b.iter_custom(|ticks| fleet.run(ticks));
+        });
+    }
+    group.finish();
+}
+
+/// The time spent in the system under test.
+#[derive(Resource)]
+struct Stopwatch {
+    started: Instant,
+    total: Duration,
+}
+
+fn start_stopwatch(mut stopwatch: ResMut<Stopwatch>) {
+    stopwatch.started = Instant::now();
+}
+
+fn stop_stopwatch(stopwatch: ResMut<Stopwatch>) {
+    let stopwatch = stopwatch.into_inner();
+    stopwatch.total += stopwatch.started.elapsed();
+}
+
+/// A running fleet with a stopwatch around one phase.
+struct TimedFleet {
+    world: World,
+    schedules: TickSchedules,
+}
+
+impl TimedFleet {
+    fn warmed_up(scenario: &Scenario, phase: Phase) -> Self {
+        let setup = Setup::new(scenario, 0, 0);
+        let warm_up_ticks = setup.ticks.tick_of(WARM_UP_NS);
+        let world = spawn_fleet(scenario, setup, Options::default(), Driver::Schedules);
+        let mut world = world.expect("the scenario has no trace");
+        world.insert_resource(Stopwatch { started: Instant::now(), total: Duration::ZERO });
+
+        let mut schedules = TickSchedules::new(&mut world);
+        let (schedule, order) = if Phase::CONTROL.contains(&phase) {
+            (&mut schedules.control, &Phase::CONTROL[..])
+        } else {
+            (&mut schedules.requests, &Phase::REQUESTS[..])
+        };
+        // No other system may run between the stopwatch and the phase.
+        let (mut start, mut stop) = (start_stopwatch.before(phase), stop_stopwatch.after(phase));
+        for pair in order.windows(2) {
+            if pair[1] == phase {
+                start = start.after(pair[0]);
+            } else if pair[0] == phase {
+                stop = stop.before(pair[1]);
+            }
+        }
+        schedule.add_systems((start, stop));
+
+        let mut fleet = Self { world, schedules };
+        fleet.run(warm_up_ticks);
+        fleet
+    }
+
+    /// Simulates `ticks` ticks and returns the time spent in the timed phase.
+    fn run(&mut self, ticks: u64) -> Duration {
+        let end = self.world.resource::<Clock>().tick + ticks;
+        while self.world.resource::<Clock>().tick < end {
+            self.schedules.run_tick(&mut self.world);
+            assert!(self.schedules.advance_clock(&mut self.world), "the scenario is too short");
+        }
+        std::mem::take(&mut self.world.resource_mut::<Stopwatch>().total)
+    }
+}
+
+criterion_group! {
+    name = benches;
+    config = Criterion::default()
+        .sample_size(20)
+        .warm_up_time(Duration::from_millis(500))
+        .measurement_time(Duration::from_secs(2));
+    targets = heartbeat, merge, gossip, selection, completion
+}
+criterion_main!(benches);
