@@ -1,6 +1,6 @@
 //! Messages between servers and load balancers, and where they wait for the receiver.
 //!
-//! A sender writes into an outbox that it or its task owns, and the receiver reads it in a later phase. So no
+//! A sender writes into an outbox that it or its task owns, and the receiver reads it in a later tick. So no
 //! message needs a lock. What is sent in a tick arrives in a later one: no delay is below a tick.
 
 #![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]

@@ -1,7 +1,7 @@
-//! How long it takes until all nodes know that a node has joined or left.
+//! Measures how long it takes until all nodes know that a node has joined or left.
 //!
-//! A change is known once every live node has known it at some time since. It is missed if the same node changes again, or
-//! the run ends, before that.
+//! A change is *known* once every live node has seen it. It is *missed* if the same node changes
+//! again, or the run ends, before that.
 
 use crate::config::setup::Setup;
 use crate::model::result::MembershipResult;
@@ -10,7 +10,7 @@ use crate::node::roster::{MembershipChange, NodeStatuses};
 
 #[derive(Clone, Debug, Default)]
 pub struct Agreement {
-    /// Changes that are not known yet. All nodes before this one have known them.
+    /// The changes that are not known yet, each with the first node that may not have seen it.
     pending: Vec<(MembershipChange, u32)>,
     result: MembershipResult,
 }

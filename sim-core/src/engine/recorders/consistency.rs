@@ -1,10 +1,13 @@
-//! How much the views of the nodes differ, and how long a heartbeat takes to reach all nodes.
+//! Measures how much the views of the nodes differ, and how long a heartbeat takes to reach all
+//! nodes.
 //!
-//! *Divergence.* Each sample compares pairs of nodes: for how many of the sampled servers do they know different versions?
+//! **Divergence.** Each sample compares pairs of nodes and counts the sampled servers for which
+//! they hold different versions.
 //!
-//! *Convergence.* Each sample begins to watch a few servers. The time goes from the boundary on which a node first knows a
-//! newer version than any node knew before, until every live node has known it or a newer one. Versions only rise, so a
-//! watch goes through the nodes once, and costs nothing while the server sends no heartbeat.
+//! **Convergence.** Each sample starts to watch a few servers. The time runs from the boundary on
+//! which any node first holds a newer version until every live node holds that version or a later
+//! one. Versions only increase, so a watch visits each node once, and costs nothing while the
+//! server sends no heartbeat.
 
 use super::SamplePlan;
 use crate::config::setup::Setup;
@@ -74,8 +77,8 @@ impl Consistency {
         }
     }
 
-    /// Begins to watch a few servers. `held(node, server)`: the version that a node knows; `None` if it is down or does not
-    /// know the server.
+    /// Starts to watch a few servers. `held(node, server)` returns the version that a node holds,
+    /// or `None` if the node is down or does not know the server.
     pub fn watch(&mut self, setup: &Setup, quantum: u64, held: impl Fn(usize, u32) -> Option<u32>) {
         if setup.nodes < 2 || !setup.has_reports {
             return;
@@ -91,7 +94,8 @@ impl Consistency {
         }
     }
 
-    /// `newest(server)`: the version of its newest heartbeat. Control runs have newer ones.
+    /// Advances the watches. `newest(server)` returns the version of its latest heartbeat. The
+    /// oracle uses higher versions.
     pub fn update(
         &mut self,
         setup: &Setup,

@@ -160,8 +160,8 @@ fn sample_members<'a>(setup: &Setup, up: impl Iterator<Item = &'a Cluster> + Clo
     bin.members_known_min = known.min().unwrap_or(0);
 }
 
-/// Sampled views: every `stride`-th server at every `node_stride`-th node. The first server changes from sample to sample.
-/// Servers that an autoscaler adds are left out.
+/// Which views are sampled: every `stride`-th server at every `node_stride`-th node. The first
+/// server changes from sample to sample. Servers that an autoscaler adds are left out.
 struct SamplePlan {
     servers: Vec<ServerId>,
     node_stride: usize,

@@ -1,7 +1,7 @@
 //! The selection system: nodes process responses and select a server for each attempt.
 //!
-//! There are two request loops with identical results. [`fast_path`] serves runs in which every
-//! request ends with its first response. [`request_lifecycle`] is the general loop, with retries,
+//! There are two request loops with identical results. `fast_path.rs` serves runs in which every
+//! request ends with its first response. `request_lifecycle.rs` is the general loop, with retries,
 //! timeouts, hedging and queues at the node.
 
 #![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]
@@ -17,6 +17,7 @@ pub(in crate::engine) mod single_event; // entry points for the event loop
 use super::prelude::*;
 use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
+use crate::base::timing_wheel::Wheel;
 use crate::config::OnNoServer;
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::{Dispatch, Message, Response};
@@ -98,7 +99,7 @@ fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffer
     let wakeup_ns = wakeups.iter().map(|wakeup| wakeup.requests_ns).fold(Nanos::MAX, Nanos::min);
     let wakeup = if wakeup_ns < Nanos::MAX { setup.ticks.tick_of(wakeup_ns) } else { NEVER };
     let outboxes = workers.iter().flat_map(|worker| &worker.outbox.by_shard);
-    outboxes.filter_map(|outbox| outbox.next_due()).fold(wakeup, u64::min)
+    outboxes.filter_map(Wheel::next_due).fold(wakeup, u64::min)
 }
 
 /// The data that all nodes read during a tick.
