@@ -266,7 +266,9 @@ mod tests {
             if rng.random_bool(0.8) {
                 let key = rng.random_bool(0.8).then(|| rng.random_range(0..6));
                 keys[server as usize] = key;
-                key.into_iter().for_each(|key| heap.offer(server, key));
+                if let Some(key) = key {
+                    heap.offer(server, key);
+                }
             } else {
                 let exclude = rng.random_bool(0.3).then_some(server);
                 let order = |id: u32| Some((keys[id as usize]?, heap.ranks[id as usize], id));
@@ -274,7 +276,9 @@ mod tests {
                     (0..SERVERS).filter(|&id| Some(id) != exclude).filter_map(order).min();
                 let selected = heap.find_min(exclude, |id| keys[id as usize]);
                 assert_eq!(selected, expected.map(|(_, _, id)| id), "step {step}");
-                selected.into_iter().for_each(|id| heap.advance_rank(id, rng.random_range(1..9)));
+                if let Some(id) = selected {
+                    heap.advance_rank(id, rng.random_range(1..9));
+                }
             }
             assert!(heap.entries.len() <= MAX_ENTRIES_PER_SERVER * SERVERS as usize);
         }
