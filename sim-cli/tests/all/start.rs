@@ -69,7 +69,7 @@ fn every_scenario_answers_one_question() {
 fn each_choice_of_the_tour_can_be_shown() {
     let tour: toml::Table = files::text("tour.toml").parse().expect("TOML");
     let steps = tour["step"].as_array().expect("steps");
-    assert_eq!(steps.len(), 11);
+    assert_eq!(steps.len(), 12);
     for step in steps {
         let name = step["sample"].as_str().expect("a name");
         let path = files::sample(SCENARIOS, name).unwrap_or_else(|| panic!("no sample {name}"));

@@ -19,6 +19,7 @@ pub mod ranking; // servers in the order of a key
 mod least_loaded; // the least loaded of all
 mod lazy_min_heap; // the min-heap with lazy invalidation
 mod lowest_latency;
+mod adaptive; // the same order of criteria without herding
 mod join_idle_queue;
 mod prequal;
 mod c3;

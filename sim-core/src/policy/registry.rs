@@ -170,6 +170,7 @@ registry! {
     score::ScoreConfig as Score, "The best sum of weighted values: what the server remembers, its queue, own requests and others.";
     pick_first::PickFirstConfig as PickFirst, "gRPC's default: one server for all requests, another one when it fails.";
     expression::ExpressionConfig as Expression, "Your own: the lowest value of an expression over what is known of a server.";
+    adaptive::AdaptiveConfig as Adaptive, "Available, then below capacity, then fast, from aged heartbeats and own responses. Does not herd.";
 }
 
 impl PolicyConfig {

@@ -20,7 +20,7 @@ use crate::messages::Report;
 use crate::model::failure::FailureKind;
 use crate::model::hashing::bound::Overflow;
 
-fn fleet(servers: u32, capacity: u16) -> Fleet {
+pub fn fleet(servers: u32, capacity: u16) -> Fleet {
     let text = format!(
         "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\ncapacity = {capacity}\n\
          service.constant.mean = \"1ms\"\n[workload]\narrivals.poisson.rate = \"1/s\"\n"

@@ -71,9 +71,10 @@ impl TraceSource for Recorded {
 }
 
 /// What is always tested: scenario and policy.
-const QUICK: [(&str, &str); 10] = [
+const QUICK: [(&str, &str); 11] = [
     ("options", "least_request"),
     ("gossip", "lowest_latency"),
+    ("trouble", "adaptive"),
     ("hedging", "two_choices"),
     ("hot-keys", "maglev"),
     ("metastable-retries", "budget"),
@@ -84,7 +85,7 @@ const QUICK: [(&str, &str); 10] = [
     ("trouble", "prequal"),
 ];
 
-/// Ten digests, or all of them with `LBSIM_DIGESTS=all`, as in `cargo xtask campaign`.
+/// A few digests, or all of them with `LBSIM_DIGESTS=all`, as in `cargo xtask campaign`.
 #[test]
 fn results_are_those_recorded() {
     let is_quick = std::env::var_os("LBSIM_DIGESTS").is_none();

@@ -1,0 +1,283 @@
+//! What a node estimates about each server and about the typical server.
+//!
+//! Times are measured in service times and loads in requests per slot, so no constant depends on
+//! the speed or the size of a fleet. Only operations that IEEE 754 defines exactly are used.
+
+use crate::base::time::{Nanos, SECOND};
+use crate::policy::view::ServerState;
+
+/// A reported excess load drains at the service rate: this many requests per slot and service time.
+const DRAIN_RATE: f32 = 1.0;
+/// Reported spare room fills faster, because the server wins most comparisons at every node.
+const FILL_RATE: f32 = 3.0;
+
+/// Reported latencies are averaged over this many typical service times.
+const REPORT_MEMORY: f32 = 100.0;
+/// Largest weight of one report in that average. A report covers only about ten requests, however
+/// long ago the previous one was sent.
+const MAX_REPORT_WEIGHT: f32 = 0.25;
+/// No server counts as more than this many times faster than the typical one. This limits the
+/// traffic that a false report can attract.
+const MAX_SPEEDUP: f32 = 4.0;
+/// No report counts as more than this many times slower, so that an absurd one is soon forgotten.
+const MAX_SLOWDOWN: f32 = 32.0;
+
+/// Weight of one response in the node's mean response time of a server.
+const RESPONSE_WEIGHT: f32 = 1.0 / 16.0;
+/// This share of that mean overrules a lower reported latency. The rest allows for its noise.
+const MEASURED_SHARE: f32 = 0.7;
+/// One response counts as at most this many service times.
+const MAX_RESPONSE_TIME: f32 = 6.0;
+/// After this many service times the last response counts half.
+const LATENESS_HALF_LIFE: f32 = 5.0;
+
+/// Weight of one response in the failure rate of a server. After two failures in a row an idle
+/// server counts as full.
+const FAILURE_WEIGHT: f32 = 0.2;
+/// Weight of one response in the failure rate of the fleet.
+const FLEET_FAILURE_WEIGHT: f32 = 1.0 / 128.0;
+/// A failure rate falls from 1 to 0 in this many rounds of one request per server. Counting rounds
+/// instead of time keeps the share of trial requests the same for any number of nodes.
+const FAILURE_MEMORY: f64 = 250.0;
+/// Keeps the ratio of failures to successes finite.
+const MAX_FAILURE_RATE: f32 = 0.99;
+
+/// The typical server is an average over about this many drawn servers.
+const FLEET_SAMPLES: f32 = 64.0;
+/// One server counts as at most this far above the typical load, in requests per slot.
+const MAX_LOAD_STEP: f32 = 2.0;
+/// Weight of the typical server. Servers up to twice as large or fast are drawn in proportion.
+const TYPICAL_WEIGHT: f32 = 0.5;
+/// Every server is still compared now and then, so that its recovery is noticed.
+const MIN_WEIGHT: f32 = 0.02;
+
+/// The load of a server according to the view.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    pub slots: f32,
+    /// In-flight requests of this node per slot. Always exact.
+    pub local: f32,
+    /// Requests of other nodes per slot, as of the newest heartbeat.
+    pub remote: f32,
+}
+
+impl Load {
+    pub fn of(state: &ServerState) -> Self {
+        let slots = f32::from(state.capacity.max(1));
+        Self { slots, local: state.own as f32 / slots, remote: f32::from(state.others) / slots }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct ServerEstimate {
+    /// Chance that a draw of this server is accepted.
+    pub weight: f32,
+    /// Mean service time according to heartbeats; 0 before the first.
+    reported_ns: f32,
+    reports: f32,
+    /// When the last heartbeat in that mean was sent [quanta].
+    report_quantum: u32,
+    /// Mean of the node's response times; 0 before the first.
+    measured_ns: f32,
+    /// The last response time, and when that response arrived; 0 before the first.
+    last_response_ns: f32,
+    responded_at_ns: Nanos,
+    /// Mean time at which the in-flight requests were sent.
+    mean_sent_ns: f64,
+    /// The round in which the failure rate will have fallen to 0.
+    failures_end_round: f64,
+}
+
+impl Default for ServerEstimate {
+    fn default() -> Self {
+        Self {
+            weight: TYPICAL_WEIGHT,
+            reported_ns: 0.0,
+            reports: 0.0,
+            report_quantum: 0,
+            measured_ns: 0.0,
+            last_response_ns: 0.0,
+            responded_at_ns: 0,
+            mean_sent_ns: 0.0,
+            failures_end_round: 0.0,
+        }
+    }
+}
+
+impl ServerEstimate {
+    /// Adds the newest heartbeat to the mean service time, unless it is already in it or its latency
+    /// is not a positive number.
+    pub fn read_report(
+        &mut self,
+        state: &ServerState,
+        load: Load,
+        fleet: &FleetEstimate,
+        quantum_ns: Nanos,
+    ) {
+        let is_valid = state.latency_ns > 0.0 && state.latency_ns < f32::INFINITY;
+        if state.sent_quantum <= self.report_quantum || !is_valid {
+            return;
+        }
+        // Waiting time is taken out. Otherwise all nodes would take a queue for slowness, leave the
+        // server together and return together.
+        let service_ns = state.latency_ns / greater(load.local + load.remote, 1.0);
+        let service_ns = lesser(service_ns, MAX_SLOWDOWN * fleet.service_ns);
+        let gap_ns = to_f32(Nanos::from(state.sent_quantum - self.report_quantum) * quantum_ns);
+        self.report_quantum = state.sent_quantum;
+        self.reports += 1.0;
+        let weight = gap_ns / (gap_ns + REPORT_MEMORY * fleet.service_ns);
+        let weight = greater(lesser(weight, MAX_REPORT_WEIGHT), 1.0 / self.reports);
+        self.reported_ns += weight * (service_ns - self.reported_ns);
+    }
+
+    /// The estimated service time; `None` before the first heartbeat or response.
+    pub fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
+        let service_ns = greater(self.reported_ns, MEASURED_SHARE * self.measured_ns);
+        let lowest_ns = if fleet.knows_service() { fleet.service_ns / MAX_SPEEDUP } else { 1.0 };
+        (service_ns > 0.0).then(|| greater(service_ns, lowest_ns))
+    }
+
+    /// `in_flight` includes the new request.
+    pub fn add_request(&mut self, at_ns: Nanos, in_flight: u32) {
+        self.mean_sent_ns += (at_ns as f64 - self.mean_sent_ns) / f64::from(in_flight.max(1));
+    }
+
+    /// The time at the server of a request that is answered at `at_ns`.
+    ///
+    /// It is exact for a single in-flight request. For several, their sum is exact. This spares the
+    /// node a list of its requests.
+    pub fn response_time_ns(&self, at_ns: Nanos, round_trip_ns: f32) -> f32 {
+        greater((at_ns as f64 - self.mean_sent_ns) as f32 - round_trip_ns, 1.0)
+    }
+
+    pub fn add_response_time(&mut self, took_ns: f32, at_ns: Nanos, fleet: &FleetEstimate) {
+        (self.last_response_ns, self.responded_at_ns) = (took_ns, at_ns);
+        if self.measured_ns == 0.0 {
+            self.measured_ns = if fleet.knows_service() { fleet.service_ns } else { took_ns };
+        }
+        self.measured_ns += RESPONSE_WEIGHT * (took_ns - self.measured_ns);
+    }
+
+    /// By how many service times the last response was late (negative: early), fading with its age.
+    pub fn lateness(&self, at_ns: Nanos, service_ns: f32) -> f32 {
+        if self.last_response_ns == 0.0 {
+            return 0.0;
+        }
+        let age = to_f32(at_ns.saturating_sub(self.responded_at_ns)) / service_ns;
+        let lateness = lesser(self.last_response_ns / service_ns, MAX_RESPONSE_TIME) - 1.0;
+        lateness / (1.0 + age / LATENESS_HALF_LIFE)
+    }
+
+    fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
+        greater((self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32, 0.0)
+    }
+
+    pub fn add_outcome(&mut self, failed: bool, fleet: &FleetEstimate) {
+        let rate = self.failure_rate(fleet);
+        let rate = rate + FAILURE_WEIGHT * (f32::from(failed) - rate);
+        self.failures_end_round = fleet.rounds + f64::from(rate) * FAILURE_MEMORY;
+    }
+
+    /// By how much the failure rate exceeds the fleet's. Errors that all servers share are no reason
+    /// to avoid one of them.
+    pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
+        lesser(greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0), MAX_FAILURE_RATE)
+    }
+}
+
+/// The typical server: moving averages over the servers that were drawn.
+#[derive(Clone, Debug)]
+pub struct FleetEstimate {
+    /// Approximates the geometric mean. Before the first sample it is a placeholder.
+    pub service_ns: f32,
+    service_samples: f32,
+    /// As in [`Load`].
+    pub remote: f32,
+    local: f32,
+    /// The share of the load that other nodes cause: 0 with a single node.
+    pub remote_share: f32,
+    /// Slots divided by slowness.
+    throughput: f32,
+    samples: f32,
+    failure_rate: f32,
+    /// Requests that the node has sent, divided by the number of servers that it selects from.
+    pub rounds: f64,
+}
+
+impl Default for FleetEstimate {
+    fn default() -> Self {
+        Self {
+            service_ns: SECOND as f32,
+            service_samples: 0.0,
+            remote: 0.0,
+            local: 0.0,
+            remote_share: 0.0,
+            throughput: 1.0,
+            samples: 0.0,
+            failure_rate: 0.0,
+            rounds: 0.0,
+        }
+    }
+}
+
+impl FleetEstimate {
+    fn knows_service(&self) -> bool {
+        self.service_samples > 0.0
+    }
+
+    pub fn add_server(&mut self, load: Load, service_ns: Option<f32>, throughput: f32) {
+        self.samples = lesser(self.samples + 1.0, FLEET_SAMPLES);
+        let weight = 1.0 / self.samples;
+        self.remote += weight * lesser(load.remote - self.remote, MAX_LOAD_STEP);
+        self.local += weight * lesser(load.local - self.local, MAX_LOAD_STEP);
+        // An idle fleet has no remote share.
+        self.remote_share = self.remote / (self.remote + self.local + 1e-3);
+        match service_ns {
+            Some(service_ns) if !self.knows_service() => {
+                // `throughput` was computed from the placeholder, so it is left out.
+                (self.service_ns, self.service_samples) = (service_ns, 1.0);
+                self.throughput = load.slots;
+                return;
+            }
+            Some(service_ns) => {
+                self.service_samples = lesser(self.service_samples + 1.0, FLEET_SAMPLES);
+                // Close to the logarithm of the ratio, but bounded: outliers have little influence.
+                let step = 2.0 * (service_ns - self.service_ns) / (service_ns + self.service_ns);
+                self.service_ns *= 1.0 + step / (self.service_samples + 1.0);
+            }
+            None => {}
+        }
+        self.throughput += weight * (throughput - self.throughput);
+    }
+
+    pub fn add_outcome(&mut self, failed: bool) {
+        self.failure_rate += FLEET_FAILURE_WEIGHT * (f32::from(failed) - self.failure_rate);
+    }
+
+    /// The chance to accept a draw of a server with this throughput.
+    pub fn weight(&self, throughput: f32) -> f32 {
+        greater(lesser(TYPICAL_WEIGHT * throughput / self.throughput, 1.0), MIN_WEIGHT)
+    }
+
+    /// The load from other nodes now, if it was `reported` `age` service times ago. It moves to the
+    /// typical load at the rate at which all nodes together act on the same report.
+    pub fn predict_remote(&self, reported: f32, age: f32) -> f32 {
+        let drained = reported - DRAIN_RATE * age;
+        let filled = reported + FILL_RATE * age;
+        greater(lesser(self.remote, filled), drained)
+    }
+}
+
+/// Like `f32::min` for numbers that are not NaN, in one instruction instead of six.
+pub fn lesser(a: f32, b: f32) -> f32 {
+    if a < b { a } else { b }
+}
+
+fn greater(a: f32, b: f32) -> f32 {
+    if a > b { a } else { b }
+}
+
+/// Processors convert signed integers in one instruction, and unsigned ones in several.
+pub fn to_f32(duration_ns: Nanos) -> f32 {
+    duration_ns.cast_signed() as f32
+}

@@ -1,0 +1,256 @@
+//! Adaptive routing from heartbeats without herding: available, then below capacity, then fast.
+//!
+//! For each request the node compares a few available servers: two drawn in proportion to their
+//! estimated throughput, and two that have just responded quickly. A server that is predicted to
+//! have a free slot beats one that is not. Otherwise the lower cost wins: see [`Adaptive::score`].
+//! `docs/adaptive.md` explains each rule and measures what it contributes.
+//!
+//! A selection takes O(1) expected time and a heartbeat takes none. The policy does not implement
+//! [`Policy::on_report`]. It reads a server's newest heartbeat from the view when it compares that
+//! server, so the order of merges cannot change a result.
+//!
+//! Related work: Dahlin, "Interpreting stale load information" (2000), for aging reports;
+//! Mitzenmacher, Prabhakar and Shah, "Load balancing with memory" (2002), for remembered
+//! candidates; gRFC A58 for weights; Prequal (NSDI 2024) for counting errors as load.
+
+mod estimates;
+
+use std::collections::VecDeque;
+
+use super::prelude::*;
+use estimates::{FleetEstimate, Load, ServerEstimate};
+
+/// Quick responders that are compared for each request, newest first.
+const RESPONDERS_COMPARED: usize = 2;
+/// Quick responders that are remembered. They supply a burst of requests with free slots.
+const RESPONDERS_KEPT: usize = 16;
+/// A response is quick if it took at most this many typical service times. With exponential service
+/// times, 92% of the responses that did not wait are quick.
+const QUICK_RESPONSE: f32 = 2.5;
+/// Weighted draws before a uniform one is used instead. A typical draw succeeds half of the time.
+const WEIGHTED_DRAWS: u32 = 64;
+
+// Costs are in units of utilization: 1 is one request in every slot. The factors were chosen on the
+// fleets of `data/sweeps/adaptive-grid.toml` and `adaptive-limits.toml`.
+
+/// Cost of each typical service time that a server needs more than the typical server.
+const SLOWNESS_COST: f32 = 0.7;
+/// Slowness counts up to this factor, so that a long queue costs more than any slowness.
+const MAX_SLOWNESS: f32 = 3.0;
+/// Cost of each service time by which the node's last response from a server was late.
+const LATENESS_COST: f32 = 0.07;
+/// Width of the noise, in standard deviations of the load of a server with Poisson arrivals.
+const NOISE_WIDTH: f32 = 0.15;
+/// Load that is added for each failed response per successful one.
+const FAILURE_LOAD: f32 = 2.0;
+
+settings! {
+    #[derive(Copy)]
+    #[expect(clippy::struct_excessive_bools, reason = "each one turns off an independent rule")]
+    pub struct AdaptiveConfig {
+        /// Servers drawn for each request. More: closer to the best, and more nodes choose the same.
+        "choices" => choices: u32 = 2, count(1..=100).of("servers");
+        /// Let a reported load return to the fleet's mean as the report ages. false: nodes herd.
+        "age_reports" => age_reports: bool = true, Flag;
+        /// Also compare servers that have just responded quickly. false: only drawn servers.
+        "reuse_responders" => reuse_responders: bool = true, Flag;
+        /// Add the node's own response times to the cost. false: false reports are believed.
+        "response_times" => response_times: bool = true, Flag;
+        /// Draw fast servers more often and give them a lower cost. false: only size and load count.
+        "prefer_fast" => prefer_fast: bool = true, Flag;
+        /// Add a little noise to each cost. false: nodes agree on small differences.
+        "noise" => noise: bool = true, Flag;
+        /// Count failed responses as load. false: a server that fails fast attracts requests.
+        "count_failures" => count_failures: bool = true, Flag;
+        "capacity_gate" => capacity_gate: bool = false, Gate;
+    }
+}
+
+impl Parameters for AdaptiveConfig {
+    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        boxed(Adaptive::new(*self, fleet))
+    }
+}
+
+#[derive(Debug)]
+struct Adaptive {
+    config: AdaptiveConfig,
+    servers: Vec<ServerEstimate>,
+    fleet: FleetEstimate,
+    /// Servers that have responded quickly, newest last. An entry is good for one request.
+    responders: VecDeque<u32>,
+    /// The server selected last, until a request is sent.
+    selected: Option<ServerId>,
+    /// Whether the last request went where this policy said. Requests of a lasting connection or a
+    /// sticky session do not. Their responses free no slot, because the client will be back, and
+    /// their times say little about a choice that lasts.
+    routes_requests: bool,
+    /// Number of servers to select from, as of the last selection.
+    pool_size: u32,
+    quantum_ns: Nanos,
+    round_trip_ns: f32,
+}
+
+/// Lower is better. The derived order compares `is_full` first.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+struct Score {
+    /// No slot is predicted to be free.
+    is_full: bool,
+    cost: f32,
+}
+
+/// Why a server is compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Drawn,
+    Responder,
+}
+
+impl Adaptive {
+    fn new(config: AdaptiveConfig, fleet: &Fleet) -> Self {
+        Self {
+            config,
+            servers: vec![ServerEstimate::default(); fleet.servers as usize],
+            fleet: FleetEstimate::default(),
+            responders: VecDeque::with_capacity(RESPONDERS_KEPT),
+            selected: None,
+            routes_requests: true,
+            pool_size: fleet.servers,
+            quantum_ns: fleet.ticks.quantum_ns,
+            round_trip_ns: fleet.round_trip_ns as f32,
+        }
+    }
+
+    /// Draws an eligible server in proportion to its weight, by rejection sampling.
+    fn draw(&self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
+        let gate = self.config.capacity_gate;
+        for _ in 0..WEIGHTED_DRAWS {
+            let server = candidates.draw(stream);
+            if stream.random::<f32>() < self.servers[server as usize].weight
+                && candidates.is_eligible(server, gate)
+            {
+                return Some(server);
+            }
+        }
+        candidates.draw_eligible(gate, stream)
+    }
+
+    /// Updates the estimates of a server from the view, and scores it.
+    ///
+    /// The cost is the predicted utilization plus three terms. Slowness counts as far as the node
+    /// knows the load: preferring a fast server is safe only if the node would see it fill up.
+    /// Lateness counts as far as the node does not. Noise separates nodes that have the same reports.
+    #[expect(clippy::inline_always, reason = "each caller has a constant `source`")]
+    #[inline(always)]
+    fn score(
+        &mut self,
+        candidates: &Candidates<'_>,
+        server: u32,
+        source: Source,
+        stream: &mut Stream,
+    ) -> Score {
+        let Self { config, fleet, .. } = self;
+        let (state, at_ns) = (candidates.state(server), candidates.at_ns());
+        let estimate = &mut self.servers[server as usize];
+        let load = Load::of(state);
+        estimate.read_report(state, load, fleet, self.quantum_ns);
+        let known_service_ns = estimate.service_ns(fleet);
+        let service_ns = known_service_ns.unwrap_or(fleet.service_ns);
+        let slowness = if config.prefer_fast { service_ns / fleet.service_ns } else { 1.0 };
+        let failure_rate = estimate.excess_failure_rate(fleet);
+        if source == Source::Drawn {
+            let throughput = load.slots / slowness;
+            fleet.add_server(load, known_service_ns, throughput);
+            estimate.weight = fleet.weight(throughput * (1.0 - failure_rate));
+        }
+
+        let sent_ns = Nanos::from(state.sent_quantum) * self.quantum_ns;
+        let age_ns = if config.age_reports { at_ns.saturating_sub(sent_ns) } else { 0 };
+        let age = estimates::to_f32(age_ns) / service_ns;
+        let utilization = load.local
+            + fleet.predict_remote(load.remote, age)
+            + FAILURE_LOAD * failure_rate / (1.0 - failure_rate);
+
+        // From 0, with a single node or a new report, to 1.
+        let uncertainty = fleet.remote_share * estimates::lesser(age, 1.0);
+        let mut cost = utilization
+            + (1.0 - uncertainty)
+                * SLOWNESS_COST
+                * (estimates::lesser(slowness, MAX_SLOWNESS) - 1.0)
+            + uncertainty * LATENESS_COST * estimate.lateness(at_ns, service_ns);
+        if source == Source::Responder {
+            // The prediction is that of an average server, but this one has just freed a slot.
+            cost -= uncertainty * estimates::lesser(1.0 / load.slots, fleet.remote);
+        }
+        if config.noise {
+            cost += stream.random::<f32>() * NOISE_WIDTH * fleet.remote_share / load.slots.sqrt();
+        }
+        Score { is_full: utilization >= 1.0, cost }
+    }
+}
+
+impl Policy for Adaptive {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+        self.pool_size = candidates.choosable();
+        let (mut lowest, mut best) = (Score { is_full: true, cost: f32::INFINITY }, None);
+        let mut offer = |score: Score, server: u32| {
+            if score < lowest {
+                (lowest, best) = (score, Some(server));
+            }
+        };
+        let mut with_room = [None; RESPONDERS_COMPARED];
+        for kept in &mut with_room {
+            let Some(server) = self.responders.pop_back() else { break };
+            if candidates.is_eligible(server, self.config.capacity_gate) {
+                let score = self.score(candidates, server, Source::Responder, stream);
+                offer(score, server);
+                *kept = (!score.is_full).then_some(server);
+            }
+        }
+        for _ in 0..self.config.choices {
+            let Some(server) = self.draw(candidates, stream) else { break };
+            offer(self.score(candidates, server, Source::Drawn, stream), server);
+        }
+        self.selected = best.map(ServerId);
+        let mut unused = best;
+        for server in with_room.into_iter().rev().flatten() {
+            if unused.take_if(|selected| *selected == server).is_none() {
+                self.responders.push_back(server);
+            }
+        }
+        self.selected
+    }
+
+    fn on_send(&mut self, server: ServerId, state: &ServerState, at_ns: Nanos) {
+        self.routes_requests = self.selected.take() == Some(server);
+        self.fleet.rounds += 1.0 / f64::from(self.pool_size.max(1));
+        self.servers[server.index()].add_request(at_ns, state.own);
+    }
+
+    fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
+        // An abandoned attempt says nothing about the server: another one may just have been faster.
+        let Some(status) = response.status else { return };
+        let estimate = &mut self.servers[server.index()];
+        if self.config.count_failures {
+            estimate.add_outcome(status != Status::Ok, &self.fleet);
+            self.fleet.add_outcome(status != Status::Ok);
+        }
+        if status != Status::Ok || !self.routes_requests {
+            return;
+        }
+        let took_ns = estimate.response_time_ns(response.at_ns, self.round_trip_ns);
+        if self.config.response_times {
+            estimate.add_response_time(took_ns, response.at_ns, &self.fleet);
+        }
+        let is_quick = took_ns <= QUICK_RESPONSE * self.fleet.service_ns;
+        if is_quick && self.config.reuse_responders {
+            if self.responders.len() == RESPONDERS_KEPT {
+                self.responders.pop_front();
+            }
+            self.responders.push_back(server.0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
