@@ -113,7 +113,16 @@ herding.save("../docs/figures/adaptive-herding.svg")
 herding
 
 # %%
-#HERD
+def p99(policy, nodes, interval_ms):
+    return uniform.filter(policy=policy, nodes=nodes, interval_ms=interval_ms)[P99].item()
+
+
+assert p99("lowest_latency", 1, 200) <= p99("adaptive", 1, 200)
+assert p99("lowest_latency", 64, 200) > 10 * p99("round_robin", 64, 200)
+assert p99("two_choices", 64, 200) > 2 * p99("round_robin", 64, 200)
+assert all(p99("adaptive", n, ms) < p99("round_robin", n, ms) for n in (1, 8, 64) for ms in (2, 20, 200))
+# The share of the requests of one heartbeat interval that the busiest server gets. An equal share is 0.017.
+uniform.filter(nodes=64, interval_ms=20).select("policy", "herd_index", "herd_index_ci_low", "herd_index_ci_high")
 
 # %% [markdown]
 # ## Against the best established policy
@@ -128,7 +137,8 @@ ratio_chart(grid_cells, "Fleets used for tuning")
 summary(grid, grid_cells)
 
 # %% [markdown]
-# The held-out fleets were written down before tuning, and simulated only after it.
+# The held-out fleets were written down before tuning, and simulated only after it. In `large-and-small` the established
+# policies get no weights, although servers differ in size. `adaptive` reads the size from heartbeats.
 
 # %%
 held_out, held_out_paired = read("held-out")
@@ -141,7 +151,10 @@ figure
 summary(held_out, held_out_cells)
 
 # %%
-#GRID
+for points, cells, worst in ((grid, grid_cells, 1.05), (held_out, held_out_cells, 1.08)):
+    assert cells["ratio"].max() < worst and cells["high"].max() < 1.15
+    assert summary(points, cells).filter(pl.col("policy") != "adaptive")["worst"].min() > 1.8
+    assert points.filter(policy="adaptive")["success_rate"].min() == 1
 
 # %% [markdown]
 # ## What each rule contributes
@@ -172,12 +185,18 @@ errors = errors.select(
 errors
 
 # %%
-#ABLATION
+lower_bound = dict(largest.select("policy", "low").iter_rows())
+assert lower_bound["no_response_times"] > 100 and lower_bound["no_age_reports"] > 8
+assert lower_bound["no_reuse_responders"] > 2 and lower_bound["no_prefer_fast"] > 1.3
+assert lower_bound["no_noise"] < 1  # No significant effect while the other rules are on.
+assert errors.filter(policy="adaptive")["high"].max() < 2
+assert errors.filter(policy="no_count_failures", nodes=1)["low"].min() > 2 * 8.3
 
 # %% [markdown]
 # ## Error rates in the fault samples
 #
-# Every sample in `data/scenarios` that has faults, with five replications. The table shows those with any errors.
+# Every sample in `data/scenarios` that has faults, with five replications. The table shows the error rates, in percent, of
+# those with any errors. Only in `connections-last` is that of `adaptive` above the interval of `round_robin`.
 
 # %%
 def error_rates(sample):
@@ -187,9 +206,11 @@ def error_rates(sample):
     return {
         "sample": sample,
         "round_robin": 100 * (1 - robin["success_rate"]),
+        "round_robin_low": 100 * (1 - robin["success_rate_ci_high"]),
         "round_robin_high": 100 * (1 - robin["success_rate_ci_low"]),
         "adaptive": 100 * (1 - adaptive["success_rate"]),
         "adaptive_low": 100 * (1 - adaptive["success_rate_ci_high"]),
+        "adaptive_high": 100 * (1 - adaptive["success_rate_ci_low"]),
     }
 
 
@@ -199,12 +220,15 @@ with pl.Config(float_precision=3):
     display(faults.filter(pl.max_horizontal("round_robin", "adaptive") > 0))
 
 # %%
-#FAULTS
+assert faults.filter(pl.col("adaptive") > pl.col("round_robin_high"))["sample"].to_list() == ["connections-last"]
+assert faults.filter(sample="fast-errors")["adaptive"].item() < 0.5
 
 # %% [markdown]
 # ## Where it loses
 #
-#LOSES
+# * With constant service times and few nodes, `round_robin` is almost a perfect schedule.
+# * With one or two nodes, local counts are almost complete. Policies that scan all servers then find a free slot that
+#   the four candidates of `adaptive` miss.
 
 # %%
 limits, limits_paired = read("limits")
@@ -216,4 +240,6 @@ all_cells = pl.concat([grid_cells, held_out_cells, limits_cells])
 all_cells.filter(pl.col("ratio") > 1.03).sort("ratio", descending=True)
 
 # %%
-#LIMITS
+assert all_cells.filter(pl.col("ratio") > 1.1)["fleet"].unique().to_list() == ["constant-service"]
+assert all_cells.filter(pl.col("low") > 1)["nodes"].max() <= 8
+assert all_cells["ratio"].max() < 1.35

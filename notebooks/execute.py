@@ -18,8 +18,6 @@ from pathlib import Path
 FOLDER = Path(__file__).resolve().parent
 ROOT = FOLDER.parent
 ENVIRONMENT = ROOT / "target/notebooks-venv"
-# What a committed notebook may hold in figures [bytes].
-FIGURES_MAX = 20_000
 
 
 def enter_environment():
@@ -39,11 +37,10 @@ def enter_environment():
 
 
 def shrink(notebook):
-    """Leaves out the progress of simulations, makes small images of the figures, and leaves out those beyond the limit."""
+    """Leaves out the progress of simulations, and replaces each figure with a small image."""
     import vl_convert
     from PIL import Image
 
-    room = FIGURES_MAX
     for cell in notebook.cells:
         if "outputs" in cell:
             cell.outputs = [output for output in cell.outputs if output.get("name") != "stderr"]
@@ -54,12 +51,7 @@ def shrink(notebook):
         image = Image.open(io.BytesIO(vl_convert.svg_to_png(figure, scale=0.9, ppi=72)))
         small = io.BytesIO()
         image.convert("RGB").quantize(16, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE).save(small, "PNG", optimize=True)
-        text = base64.b64encode(small.getvalue()).decode()
-        if len(text) <= room:
-            room -= len(text)
-            output.data = {"image/png": text}
-        else:
-            output.data = {"text/plain": "(a figure: run notebooks/execute.py DIR to see it)"}
+        output.data = {"image/png": base64.b64encode(small.getvalue()).decode()}
 
 
 def execute(source, to=None, write=False):

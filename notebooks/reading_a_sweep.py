@@ -157,8 +157,8 @@ if paired is not None:
 # had the two sides not been sent the same requests; at 1 that did not help. The sample's answers, each
 # asserted below:
 #
-# * Up to a report every 50 ms, `two_choices` has the lowest p99; from 250 ms on it is `round_robin`,
-#   which looks at no report.
+# * `adaptive` has the lowest p99 at every interval, and the interval hardly changes it.
+# * Up to a report every 50 ms, `two_choices` beats `round_robin`, which looks at no report. From 250 ms on it loses.
 # * `lowest_latency`, which sends to whoever looks fastest, is never first, and from 250 ms on it is worse
 #   than drawing servers blindly.
 # * Old news is what hurts: up to 10 ms `lowest_latency` beats both policies that look at nothing.
@@ -166,9 +166,8 @@ if paired is not None:
 # %%
 if is_sample:
     ms = charts.in_ms("heartbeat.interval")
-    wins = ranked.with_columns(ms=ms)
-    assert (wins.filter(pl.col("ms") <= 50)["best"] == "two_choices").all()
-    assert (wins.filter(pl.col("ms") >= 250)["best"] == "round_robin").all()
+    assert (ranked["best"] == "adaptive").all()
+    assert ranked["adaptive"].max() < 1.05 * ranked["adaptive"].min()
     table = {(r["policy"], r["ms"]): r for r in points.with_columns(ms=ms).iter_rows(named=True)}
     for interval in (2, 10, 50):
         two, robin = table["two_choices", interval], table["round_robin", interval]

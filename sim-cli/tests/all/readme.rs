@@ -5,9 +5,10 @@ use std::path::Path;
 use crate::room::{ROOT, lbsim};
 
 /// Documents, the least number of commands in each, and the number of outputs that they show.
-const DOCUMENTS: [(&str, usize, usize); 10] = [
+const DOCUMENTS: [(&str, usize, usize); 11] = [
     ("README.md", 8, 1),
     ("docs/README.md", 0, 0),
+    ("docs/adaptive.md", 1, 0),
     ("docs/drill.md", 1, 0),
     ("docs/policies.md", 0, 0),
     ("docs/sweeps.md", 2, 0),
