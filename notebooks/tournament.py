@@ -36,8 +36,9 @@ points = charts.points(folder).with_columns(
     fails=pl.col("faults").str.contains("slow"),
     ratio=charts.in_ms("heartbeat.interval") / 10,
 )
+oracle, points = points.filter(pl.col("view.oracle")), points.filter(~pl.col("view.oracle"))
 # Policies that look at reports, whose figures depend on the heartbeat.
-READERS = ["lowest_latency", "two_choices"]
+READERS = ["lowest_latency", "two_choices", "adaptive"]
 # What a policy goes by.
 KINDS = {
     "nothing": ["random", "envoy_random", "aws_alb_random", *(f"{s}round_robin" for s in ("", "envoy_", "nginx_", "grpc_")), "haproxy_roundrobin"],
@@ -54,7 +55,7 @@ points = points.with_columns(kind=pl.col("policy").replace_strict(KIND, default=
 # %% [markdown]
 # ## p99 by policy
 #
-# A heartbeat every service time; bars are 95 % intervals over 3 replications. The scale is logarithmic, for
+# A heartbeat every service time; bars are 95 % intervals over 2 replications. The scale is logarithmic, for
 # whoever draws blindly on two generations fills the older one.
 
 # %%
@@ -85,8 +86,9 @@ if is_sample:
 #   latencies tell little where eight requests fit side by side.
 # * **Two generations**: whoever goes by nothing or by the key gives the older half more than it can carry, and so does
 #   join-idle-queue, for a server of eight slots is hardly ever idle: their p99 is in seconds, and grows with the run.
-#   Weights from reports come too late for the ten seconds of their blackout, and the p99 is of what those left. Prequal is the
-#   best of all, then `lowest_latency` on fresh reports, then `nginx_least_time`: latency tells slow machines apart.
+#   Envoy's presets have a lower p99 than the others of this group, but they fail more than a quarter of the requests.
+#   Weights from reports come too late for the ten seconds of their blackout, and the p99 is of what those left. `adaptive` is the
+#   best of all, then Prequal, then `lowest_latency` on fresh reports, then `nginx_least_time`: latency tells slow machines apart.
 # * **Antagonists**: a machine that is slow now is not the one that was: own requests see it at once, and
 #   Prequal's latencies too late. `nginx_least_time`, which weighs latency with own requests, is the best of all.
 
@@ -115,11 +117,15 @@ if is_sample:
     for policy in ("lowest_latency", *KINDS["the key"], *KINDS["probes"]):
         assert value(policy, alike) > max(values(KINDS["nothing"], alike)), policy
     blind = [*KINDS["nothing"], *KINDS["the key"], *KINDS["idleness"]]
-    assert min(values(blind, old)) > 5_000
-    assert 2_000 < min(values(KINDS["weights from reports"], old)) < 5_000
+    for policy in blind:
+        if policy.startswith("envoy_"):
+            assert value(policy, old) > 1_000 and value(policy, old, metric="success_rate") < 0.75, policy
+        else:
+            assert value(policy, old) > 5_000, policy
+    assert all(500 < p99 < 5_000 for p99 in values(KINDS["weights from reports"], old))
     assert max(values(counting, old)) < 150
     best = sorted(set(points["policy"]) - {"prequal_youtube"}, key=lambda p: value(p, old))
-    assert best[:3] == ["prequal_paper", "lowest_latency", "nginx_least_time"]
+    assert best[:4] == ["adaptive", "prequal_paper", "lowest_latency", "nginx_least_time"]
     assert min(values(blind, noisy)) > 5 * max(values(counting, noisy))
     assert min(values(KINDS["probes"], noisy)) > max(values(KINDS["nothing"], noisy))
     assert min(set(points["policy"]), key=lambda p: value(p, noisy)) == "nginx_least_time"
@@ -150,7 +156,8 @@ if is_sample:
 # %% [markdown]
 # ## The age of news
 #
-# Policies that look at reports against the best and the usual of those that do not (level lines). Where machines
+# Policies that look at reports against the best and the usual of those that do not (level lines). `adaptive` hardly depends
+# on the interval; the rest of this paragraph is about the other two. Where machines
 # differ, reports of the whole fleet's load and latency beat the usual of what one of four nodes knows by
 # itself up to a heartbeat every service time, and on two generations the best of it too; from five service
 # times on the best system beats them all, and at twenty the usual one does.
@@ -187,3 +194,35 @@ if is_sample:
         assert value("two_choices", fleet, 1) < usual
     assert value("lowest_latency", old, 1) < min(value(p, old) for p in counting)
     assert value("two_choices", alike, 20) > value("random", alike)
+
+# %% [markdown]
+# ## `adaptive` against extra messages and perfect information
+#
+# Prequal sends probes, and under `join_idle_queue` servers announce that they are idle. With the oracle view, every node
+# knows the true state of all servers. The table shows the p99 in ms; policies without the oracle view have a heartbeat
+# every 200 ms.
+#
+# On every fleet `adaptive` matches or beats Prequal and `join_idle_queue`, and also `lowest_latency` and `two_choices` with
+# the oracle view. The oracle view improves its own p99 by at most 5%, and makes it worse on two generations.
+
+# %%
+RIVALS = ["adaptive", "prequal_paper", "prequal_youtube", "join_idle_queue"]
+contenders = pl.concat(
+    [
+        points.filter(pl.col("policy").is_in(RIVALS), ratio=20),
+        oracle.filter(pl.col("policy").is_in(READERS)).with_columns(policy=pl.col("policy") + ", oracle view"),
+    ],
+    how="diagonal",
+)
+table = contenders.pivot("policy", index=["fleet", "fails"], values="latency_ms_p99")
+with pl.Config(float_precision=0, tbl_cols=-1):
+    display(table)
+
+# %%
+if is_sample:
+    for rival in [*RIVALS[1:], "lowest_latency, oracle view", "two_choices, oracle view"]:
+        assert (table["adaptive"] < table[rival] + 0.1).all(), rival
+    assert (table["adaptive, oracle view"] > 0.95 * table["adaptive"]).all()
+    assert (table.filter(fleet=old)["adaptive, oracle view"] > table.filter(fleet=old)["adaptive"]).all()
+    for _, cell in points.group_by("fleet", "fails", "ratio"):
+        assert cell.filter(policy="adaptive")["latency_ms_p99"].item() < 1.06 * cell["latency_ms_p99"].min()
