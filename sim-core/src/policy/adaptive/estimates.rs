@@ -105,8 +105,8 @@ impl Default for ServerEstimate {
 }
 
 impl ServerEstimate {
-    /// Adds the newest heartbeat to the mean service time, unless it is already in it or its latency
-    /// is not a positive number.
+    /// Adds the newest heartbeat to the mean service time, unless it is already in it or its
+    /// latency is not a positive number.
     pub fn read_report(
         &mut self,
         state: &ServerState,
@@ -178,8 +178,8 @@ impl ServerEstimate {
         self.failures_end_round = fleet.rounds + f64::from(rate) * FAILURE_MEMORY;
     }
 
-    /// By how much the failure rate exceeds the fleet's. Errors that all servers share are no reason
-    /// to avoid one of them.
+    /// By how much the failure rate exceeds the fleet's. Errors that all servers share are no
+    /// reason to avoid one of them.
     pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
         lesser(greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0), MAX_FAILURE_RATE)
     }

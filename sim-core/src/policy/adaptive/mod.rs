@@ -48,7 +48,7 @@ settings! {
     #[derive(Copy)]
     #[expect(clippy::struct_excessive_bools, reason = "each one turns off an independent rule")]
     pub struct AdaptiveConfig {
-        /// Servers drawn for each request. More: closer to the best, and more nodes choose the same.
+        /// Servers drawn for each request. More: closer to the best, but nodes agree more often.
         "choices" => choices: u32 = 2, count(1..=100).of("servers");
         /// Let a reported load return to the fleet's mean as the report ages. false: nodes herd.
         "age_reports" => age_reports: bool = true, Flag;
@@ -56,7 +56,7 @@ settings! {
         "reuse_responders" => reuse_responders: bool = true, Flag;
         /// Add the node's own response times to the cost. false: false reports are believed.
         "response_times" => response_times: bool = true, Flag;
-        /// Draw fast servers more often and give them a lower cost. false: only size and load count.
+        /// Draw fast servers more often and give them a lower cost. false: speed is ignored.
         "prefer_fast" => prefer_fast: bool = true, Flag;
         /// Add a little noise to each cost. false: nodes agree on small differences.
         "noise" => noise: bool = true, Flag;
@@ -139,7 +139,7 @@ impl Adaptive {
     ///
     /// The cost is the predicted utilization plus three terms. Slowness counts as far as the node
     /// knows the load: preferring a fast server is safe only if the node would see it fill up.
-    /// Lateness counts as far as the node does not. Noise separates nodes that have the same reports.
+    /// Lateness counts as far as the node does not. Noise separates nodes with the same reports.
     #[expect(clippy::inline_always, reason = "each caller has a constant `source`")]
     #[inline(always)]
     fn score(
@@ -228,7 +228,7 @@ impl Policy for Adaptive {
     }
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
-        // An abandoned attempt says nothing about the server: another one may just have been faster.
+        // An abandoned attempt says nothing about the server: another may just have been faster.
         let Some(status) = response.status else { return };
         let estimate = &mut self.servers[server.index()];
         if self.config.count_failures {
