@@ -46,7 +46,6 @@ const FAILURE_LOAD: f32 = 2.0;
 
 settings! {
     #[derive(Copy)]
-    #[expect(clippy::struct_excessive_bools, reason = "each one turns off an independent rule")]
     pub struct AdaptiveConfig {
         /// Servers drawn for each request. More: closer to the best, but nodes agree more often.
         "choices" => choices: u32 = 2, count(1..=100).of("servers");
