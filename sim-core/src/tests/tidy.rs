@@ -49,7 +49,7 @@ const UNFINISHED: [&str; 4] = [
 ];
 
 /// What may stand at the root. Results of a command that was tried there do not.
-const ROOT: &str = ".cargo .ci .github .gitignore ARCHITECTURE.md CHANGELOG.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
+const ROOT: &str = ".cargo .ci .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
                     bench-harness clippy.toml data deny.toml docs notebooks rustfmt.toml sim-cli sim-core xtask";
 
 fn root() -> &'static Path {

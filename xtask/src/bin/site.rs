@@ -6,7 +6,7 @@ use std::error::Error;
 use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 
 use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
 use serde_json::Value;
@@ -14,8 +14,6 @@ use serde_json::Value;
 const TARGET: &str = "wasm32-wasip1";
 /// A package of npm.
 const UNPACKER: &str = "xz-decompress@0.2.3";
-/// What a test runner takes for "skipped".
-const SKIPPED: u8 = 77;
 /// Folders with pages; those below them have none.
 const FOLDERS: [&str; 4] = ["", "docs", "data", "notebooks"];
 const DOCUMENT: &str = include_str!("../../site/document.html");
@@ -32,13 +30,8 @@ const PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a crash test
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-fn main() -> Result<ExitCode> {
+fn main() -> Result<()> {
     let root = &Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
-    let has_target = Command::new("rustup").args(["target", "add", TARGET]).status();
-    if !has_target.is_ok_and(|status| status.success()) {
-        eprintln!("Rust's target {TARGET} cannot be installed");
-        return Ok(ExitCode::from(SKIPPED));
-    }
     let site = &root.join("target/site");
     let is_test = std::env::args().nth(1).is_some_and(|argument| argument == "test");
 
@@ -58,7 +51,7 @@ fn main() -> Result<ExitCode> {
     fs::write(site.join("index.html"), page)?;
     Pages { root, site, paths: files(root, &FOLDERS, ["md", "ipynb"])? }.write()?;
     println!("{} is made: any web server can serve it", site.display());
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// The program, packed, and what unpacks it: gzip, which browsers have, leaves it a third larger.
