@@ -3,9 +3,13 @@
 //! It is read with the functions that read a scenario, so its errors look the same. Values of the axes are not checked
 //! here: they are laid over the base scenario, which is then checked.
 
+use std::sync::LazyLock;
+
 use sim_core::base::text::distinct;
 use sim_core::config::keys::Key;
 use sim_core::config::{ConfigError, Origin, is_name};
+use sim_core::document::settings::KeyDescription;
+use sim_core::document::tables::built_in;
 use sim_core::document::{
     Entry, Item, Node, Place, Section, SettingsReader, Text, Texts, Value, covers, did_you_mean,
     join, list, parse_file, segments, text, with_policy,
@@ -121,7 +125,9 @@ impl SweepFile {
 
 /// The documentation of all keys.
 pub fn documented() -> Vec<Key> {
-    include_str!("keys.txt").lines().filter(|row| !row.starts_with('#')).map(Key::of_row).collect()
+    static KEYS: LazyLock<Vec<KeyDescription>> =
+        LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
+    KEYS.iter().map(KeyDescription::key).collect()
 }
 
 /// An error at a place of the sweep file. The message is `PROBLEM; allowed: VALUES; help: WHAT TO DO`.

@@ -21,8 +21,8 @@ const CONFIGURATION_MAX: u64 = 1 << 24;
 const HAS_RATE: &str = "--rate: the files say how many requests come; for more of them: `lbsim compare fleet.toml --traffic 2x`";
 const LACKS_RATE: &str = "--slots: how busy servers are says nothing without their requests; import a log too, or add --rate 1200/s";
 
-/// The backend of logs, and what they say once the slots are known, or are not.
-type ReadLogs<'a> = (String, Box<dyn FnOnce(Option<Slots>) -> Result<Imported, String> + 'a>);
+/// Writes the requests of the logs to a trace file, and returns its name for the scenario.
+pub type SaveTrace<'a> = dyn FnMut(&mut Requests) -> Result<String, String> + 'a;
 
 pub struct Input {
     /// For people.
@@ -140,33 +140,18 @@ impl Files {
         Ok(())
     }
 
-    /// The scenario of all files. `save` gets the requests of the logs, and returns the file of them that the scenario names.
+    /// Builds the scenario that all files describe together.
+    ///
+    /// With `save_trace`, the scenario replays the requests of the logs. Without it, requests arrive
+    /// at random at the mean rate of the logs, and no file is written.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message with the file, the line and the fix if the files do not describe a fleet.
     pub fn import(
         self,
         known: &Known,
-        save: &mut dyn FnMut(&mut Requests) -> Result<String, String>,
-    ) -> Result<Imported, String> {
-        self.imported(known, |logs, fleets| {
-            let logs = Logs::read(logs, known, fleets)?;
-            let backend = logs.backend.clone();
-            let imported = |slots| {
-                let mut fleet = logs.fleet(slots)?;
-                let file = save(&mut fleet.requests)?;
-                Ok(fleet.imported(&file))
-            };
-            Ok((backend, Box::new(imported)))
-        })
-    }
-
-    /// The same for a program that has no code to read logs; `None`: there are some.
-    pub fn without_logs(self, known: &Known) -> Option<Result<Imported, String>> {
-        self.logs.is_empty().then(|| self.imported(known, |_, _| Err(String::new())))
-    }
-
-    fn imported<'a>(
-        self,
-        known: &Known,
-        read: impl FnOnce(Vec<Input>, &[proxy::Fleet]) -> Result<ReadLogs<'a>, String>,
+        save_trace: Option<&mut SaveTrace<'_>>,
     ) -> Result<Imported, String> {
         let Self { mut configurations, manifests, metrics, logs, .. } = self;
         configurations.extend(
@@ -188,11 +173,11 @@ impl Files {
             (false, None, Some(Slots::Busy(_))) => return Err(LACKS_RATE.to_owned()),
             _ => {}
         }
-        let logs = has_logs.then(|| read(logs, fleets)).transpose()?;
+        let logs = has_logs.then(|| Logs::read(logs, known, fleets)).transpose()?;
         let mut in_front = None;
         let mut imported = match &configuration {
             Some(Configuration { name: file, fleets, .. }) => {
-                let of_logs = logs.as_ref().map(|(backend, _)| &**backend);
+                let of_logs = logs.as_ref().map(|logs| &*logs.backend);
                 let of_metrics = metrics.as_ref().map(|metrics| &*metrics.fleet);
                 let name = known.backend.as_deref().or(of_logs).or(of_metrics);
                 let wrong = |problem: String| format!("{file}: {}", manifests.located(&problem));
@@ -220,8 +205,10 @@ impl Files {
         if let Some(rate) = imported.rate_without_work().filter(|_| !has_logs) {
             imported.fit(rate, known, target);
         }
-        if let Some((_, of_logs)) = logs {
-            imported.add_logs(of_logs(imported.slots().map(Slots::Number).or(known.slots))?);
+        if let Some(logs) = logs {
+            let mut fleet = logs.fleet(imported.slots().map(Slots::Number).or(known.slots))?;
+            let trace = save_trace.map(|save| save(&mut fleet.requests)).transpose()?;
+            imported.add_logs(fleet.imported(trace.as_deref()));
         }
         if let Some(in_front) = in_front {
             imported = imported.behind(in_front);

@@ -19,6 +19,8 @@ use super::{CAPACITY, COUNT, HOW_BUSY, HOW_MANY, HOW_SELECTED, Imported, is_usua
 const FEW: u64 = 1_000;
 /// Control quanta in a run. lbsim counts them in 32 bits; the rest is left for what the user adds to the duration.
 const QUANTA_MAX: u64 = 4_000_000_000;
+/// The duration of a scenario that does not replay its logs: that of an imported configuration.
+const DURATION_WITHOUT_TRACE_NS: Nanos = 60 * SECOND;
 /// The first line of the files that [`Requests::write`] makes.
 pub const REQUESTS_HEADER: &str = "t_us,service_us,key";
 
@@ -127,20 +129,25 @@ impl Requests {
 }
 
 impl Fleet {
-    fn settings(&self, file: &str) -> Table {
+    fn settings(&self, trace: Option<&str>) -> Table {
         let Self { logs, requests, servers, found: Found { model, .. }, speed } = self;
-        let span_ns = requests.span_ns().max(1);
         let (mean_ns, cv) = requests.work().unwrap_or((10e6, 1.0));
-        let file = toml::Value::from(file);
-        let mut service = String::new();
-        if let (Some(_), Some(p99_ns)) = (requests.work(), requests.answered.quantile_ns(0.99)) {
-            let p99_us = (p99_ns as f64 / 1e3).round();
-            service = format!(", service = \"service_us\", measured_p99 = \"{p99_us}us\"");
-        }
+        let logged_ns = requests.span_ns().max(1);
+        let span_ns = if trace.is_some() { logged_ns } else { DURATION_WITHOUT_TRACE_NS };
+        let arrivals = if let Some(file) = trace {
+            let p99_ns = requests.work().and(requests.answered.quantile_ns(0.99));
+            let service = p99_ns.map_or_else(String::new, |p99_ns| {
+                let p99_us = (p99_ns as f64 / 1e3).round();
+                format!(", service = \"service_us\", measured_p99 = \"{p99_us}us\"")
+            });
+            format!("trace = {{ file = {}, key = \"key\"{service} }}", toml::Value::from(file))
+        } else {
+            format!("poisson.rate = \"{:.4}/s\"", requests.count as f64 / seconds(logged_ns))
+        };
         let text = format!(
             "name = \"{}\"\nduration = \"{}ms\"\nwarmup = \"0s\"\nreplications = 1\npolicy = \"{}\"\n\
              nodes.count = {}\nnetwork.node_server.constant.mean = \"{}us\"\n\
-             workload.arrivals.trace = {{ file = {file}, key = \"key\"{service} }}\n\
+             workload.arrivals.{arrivals}\n\
              [[servers]]\ncount = {servers}\ncapacity = {}\n{}backlog = \"unbounded\"\ndiscipline = \"{}\"\n\
              service.lognormal = {{ mean = \"{:.0}us\", cv = {:.3} }}\n",
             requests.name,
@@ -164,9 +171,10 @@ impl Fleet {
         settings
     }
 
-    /// The scenario that repeats the logs, from the requests in `file`.
-    pub fn imported(self, file: &str) -> Imported {
-        let settings = self.settings(file);
+    /// Builds the scenario of the logs. It replays the requests in the file `trace` if there is one,
+    /// and otherwise has Poisson arrivals at their mean rate.
+    pub fn imported(self, trace: Option<&str>) -> Imported {
+        let settings = self.settings(trace);
         let Self { logs, requests, servers, found: Found { model, is_known, .. }, speed } = self;
         let (mut found, mut open, slots) = (logs.found, logs.open, model.slots);
         let mut guessed = Vec::new();
@@ -179,6 +187,11 @@ impl Fleet {
             requests.failed,
             percent(requests.failed as f64 / count as f64)
         ));
+        if trace.is_none() {
+            let note = "requests arrive at random at the mean rate of the logs, without their \
+                        bursts. `lbsim import` replays the logged requests instead";
+            open.push(note.to_owned());
+        }
         // Such as a night between two logs.
         let (pause_ns, from_ns) = requests.pause;
         if pause_ns.cast_unsigned() > span_ns / 2 && count > 100 {

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::LazyLock;
 
+use serde::Deserialize;
 use serde_json::Value;
 use sim_core::base::text::rounded;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::document::tables::set;
+use sim_core::document::tables::{built_in, set};
 use sim_core::document::units::parse_duration;
 use toml::Table;
 
@@ -15,7 +17,9 @@ use crate::{
     BUSY, CAPACITY, ELSE_BUSY, HOW_BUSY, Imported, Known, Rate, SLOTS_LEAST, Slots, is_usual, whole,
 };
 
-const PROGRAMS: &str = include_str!("metrics.txt");
+static PROGRAMS: LazyLock<Vec<Exporter>> =
+    LazyLock::new(|| built_in(include_str!("metrics.toml"), "program"));
+
 /// Words for a rate and for a mean time in reports of load tests: wrk, hey, ab, Vegeta, k6, Locust.
 const RATES: &str = "requests/sec|requests per second|rate|requests/s|http_reqs";
 const MEANS: &str = "average|latency|mean|avg|average response time|time per request";
@@ -58,13 +62,29 @@ fn waits(slots: f64, busy: f64) -> f64 {
         / (slots * (1.0 - busy).max(0.01))
 }
 
-fn rows() -> impl Iterator<Item = Vec<&'static str>> {
-    PROGRAMS.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').collect())
+/// A program that exports Prometheus metrics: an entry of `metrics.toml`, which describes the fields.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Exporter {
+    name: String,
+    requests: String,
+    labels: String,
+    latency: String,
+    namespace_label: Option<String>,
 }
 
-/// Those whose metrics are known.
+/// The JSON report of a load testing tool: an entry of `reports.toml`, which describes the fields.
+#[derive(Deserialize)]
+struct ReportFormat {
+    unit: String,
+    rate: String,
+    mean: String,
+    percentiles: BTreeMap<String, String>,
+}
+
+/// The names of the programs whose Prometheus metrics lbsim can query.
 pub fn programs() -> Vec<&'static str> {
-    rows().map(|row| row[0]).collect()
+    PROGRAMS.iter().map(|program| program.name.as_str()).collect()
 }
 
 /// Three queries for the metrics of a program, as commands. The error names the programs that are known.
@@ -75,18 +95,25 @@ pub fn queries(program: &str) -> Result<String, String> {
 
 /// The same for a known program and a Deployment; its namespace may be empty.
 pub fn script(program: &str, name: &str, namespace: &str) -> String {
-    let row = rows().find(|row| row[0] == program).expect("a known program");
-    let within = |label: Option<&&str>| match label {
+    let exporter =
+        PROGRAMS.iter().find(|exporter| exporter.name == program).expect("a known program");
+    let within = |label: Option<&str>| match label {
         Some(label) if !namespace.is_empty() => format!(",{label}=\"{namespace}\""),
         _ => String::new(),
     };
-    let labels = row[2].replace("web", name) + &within(row.get(4));
+    let labels =
+        exporter.labels.replace("web", name) + &within(exporter.namespace_label.as_deref());
     let pods =
-        format!("pod=~\"{name}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}", within(Some(&"namespace")));
-    let unit = if unit_ns(row[3]) == SECOND { "s" } else { "ms" };
-    let words =
-        [("RATE", row[1]), ("TIMES", row[3]), ("UNIT", unit), ("LABELS", &labels), ("PODS", &pods)];
-    let text = include_str!("queries.txt").replace("\"web\"", &format!("\"{name}\""));
+        format!("pod=~\"{name}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}", within(Some("namespace")));
+    let unit = if unit_ns(&exporter.latency) == SECOND { "s" } else { "ms" };
+    let words = [
+        ("RATE", &*exporter.requests),
+        ("TIMES", &exporter.latency),
+        ("UNIT", unit),
+        ("LABELS", &labels),
+        ("PODS", &pods),
+    ];
+    let text = include_str!("queries.sh").replace("\"web\"", &format!("\"{name}\""));
     words.into_iter().fold(text, |text, (word, value)| text.replace(word, value))
 }
 
@@ -241,7 +268,10 @@ impl Metrics {
     fn times(&self) -> Option<(&Times, f64)> {
         let rank = |(name, (times, _)): &(&String, (&Times, f64))| {
             let is_likely = ["request", "response"].iter().any(|word| name.contains(word));
-            (PROGRAMS.contains(name.as_str()), is_likely, times.count as u64)
+            // The queries of `queries.sh` name their result after its unit.
+            let is_known = ["s", "ms"].contains(&name.as_str())
+                || PROGRAMS.iter().any(|exporter| exporter.latency == **name);
+            (is_known, is_likely, times.count as u64)
         };
         let all = self.times.iter();
         let with_mean = all.filter_map(|(name, times)| Some((name, (times, times.mean_ns()?))));
@@ -254,21 +284,20 @@ impl Metrics {
         Some((last, self.rates.values().copied().fold(self.peak, f64::max)))
     }
 
-    /// Whether it is a report that `reports.txt` knows.
+    /// Whether it is a report that `reports.toml` knows.
     fn add_json_report(&mut self, report: &Value) -> bool {
         let number = |path: &str| field_text(report, path)?.parse::<f64>().ok();
-        let rows = include_str!("reports.txt").lines().filter(|line| !line.starts_with('#'));
-        let said = rows.map(|row| row.split(' ').collect::<Vec<_>>()).find_map(|row| {
-            let unit_ns = unit(row[1]).expect("a unit") as f64;
-            Some((unit_ns, number(row[2])?, number(row[3])?, row))
-        });
-        let Some((unit_ns, rate, mean, row)) = said else { return false };
+        let formats: Vec<ReportFormat> = built_in(include_str!("reports.toml"), "report");
+        let matching = formats
+            .iter()
+            .find_map(|format| Some((format, number(&format.rate)?, number(&format.mean)?)));
+        let Some((format, rate, mean)) = matching else { return false };
+        let unit_ns = unit(&format.unit).expect("a unit") as f64;
         self.rates.insert(0, rate);
         let times = self.times.entry("report".to_owned()).or_default();
         (times.sum_ns, times.count) = (mean * unit_ns, 1.0);
-        let quantiles = row[4..].iter().filter_map(|column| {
-            let (share, path) = column.split_once('=')?;
-            Some((share.parse::<u32>().ok()? * 10_000, number(path)? * unit_ns))
+        let quantiles = format.percentiles.iter().filter_map(|(percentile, path)| {
+            Some((percentile.parse::<u32>().ok()? * 10_000, number(path)? * unit_ns))
         });
         times.quantiles.extend(quantiles);
         true

@@ -148,6 +148,17 @@ pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
     }
 }
 
+/// Five requests in one log format.
+#[derive(serde::Deserialize)]
+pub struct Sample {
+    pub title: String,
+    pub lines: String,
+}
+
+pub fn samples() -> Vec<Sample> {
+    sim_core::document::tables::built_in(include_str!("trace/log/samples.toml"), "sample")
+}
+
 fn try_read(
     text: &str,
     configured: &[proxy::Fleet],
@@ -156,7 +167,7 @@ fn try_read(
     let bytes = Box::new(std::io::Cursor::new(text.to_owned().into_bytes()));
     let input = Input { name: "a.log".to_owned(), bytes };
     let logs = Logs::read(vec![input], &Known { bad_lines_max, ..Known::default() }, configured)?;
-    Ok(logs.fleet(None)?.imported("a.csv"))
+    Ok(logs.fleet(None)?.imported(Some("a.csv")))
 }
 
 fn read(text: &str, configured: &[proxy::Fleet]) -> Imported {
@@ -251,7 +262,7 @@ fn files_say_together_what_is_stated() {
         let rate = take(&mut expected, "rate");
         let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
         let known = Known { slots, rate, bad_lines_max: 0.01, ..Known::default() };
-        let found = added.and_then(|_| files.import(&known, &mut |_| Ok("a.csv".to_owned())));
+        let found = added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
         assert_says(found, &expected);
     }
 }
@@ -302,9 +313,7 @@ proptest! {
             (any::<prop::sample::Index>(), any::<prop::sample::Index>(), "-?[0-9]{0,19}|.{0,4}"), 0..6),
         end in any::<prop::sample::Index>(),
     ) {
-        let samples: Vec<&str> = include_str!("trace/log/samples.txt").split("\n\n").collect();
-        let (_, lines) = samples[format].split_once('\n').expect("a title");
-        let mut text = format!("{lines}\n").repeat(copies);
+        let mut text = samples()[format].lines.repeat(copies);
         for (at, length, put) in changes {
             let at = text.floor_char_boundary(at.index(text.len()));
             let end = text.ceil_char_boundary(at + length.index(9));

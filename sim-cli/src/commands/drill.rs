@@ -296,9 +296,12 @@ fn is_scenario(file: &Path) -> bool {
 fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> {
     let folder = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
     let mut texts = std::mem::take(&mut files.texts);
-    let imported = files.import(known, &mut |requests| {
-        import::write(requests, &folder.path().join(REQUESTS)).map(|()| REQUESTS.to_owned())
-    })?;
+    let imported = files.import(
+        known,
+        Some(&mut |requests| {
+            import::write(requests, &folder.path().join(REQUESTS)).map(|()| REQUESTS.to_owned())
+        }),
+    )?;
     let name = imported.settings.get("name").and_then(toml::Value::as_str).unwrap_or_default();
     // Lines for a chain are of several files.
     let only = texts.pop().filter(|_| texts.is_empty());

@@ -75,8 +75,10 @@ pub fn import(args: &ImportArgs) -> Result<ExitCode, Failure> {
     }
     let files = opened(&args.files)?;
     args.requests.as_deref().map_or(Ok(()), check)?;
-    let imported =
-        files.import(&args.reading.known(), &mut |found| save(found, args.requests.clone()))?;
+    let imported = files.import(
+        &args.reading.known(),
+        Some(&mut |requests| save(requests, args.requests.clone())),
+    )?;
     imported.found.iter().for_each(say);
     imported.open.iter().for_each(|line| say(format_args!("to check: {line}")));
     for (key, ask) in &imported.guessed {

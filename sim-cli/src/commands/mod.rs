@@ -18,11 +18,13 @@ mod sweep; // lbsim sweep
 mod ui; // lbsim ui
 mod validate; // lbsim validate
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
 use lbsim_answers::output::{EXIT_BAD_INPUT, Failure};
+use serde::Deserialize;
 
 use crate::terminal::tell;
 
@@ -85,24 +87,30 @@ pub fn run() -> ExitCode {
     done.unwrap_or_else(tell)
 }
 
-/// The command line. `help.txt` has examples of each command.
-fn command() -> clap::Command {
-    with_sections(Command::command())
+/// The text below the options in `--help`: the content of `help.toml`.
+#[derive(Deserialize)]
+struct HelpFooter {
+    exit_codes: String,
+    /// Example command lines, by the name of the command.
+    examples: BTreeMap<String, String>,
 }
 
-/// Adds the examples of a command and of those below it, and the exit codes.
-fn with_sections(command: clap::Command) -> clap::Command {
-    let command = command.mut_subcommands(with_sections);
+/// Builds the command-line parser, with examples and exit codes in the help of every command.
+fn command() -> clap::Command {
+    let footer = toml::from_str(include_str!("help.toml")).expect("help.toml is valid");
+    with_footer(Command::command(), &footer)
+}
+
+/// Adds the examples and the exit codes to the help of a command and of its subcommands.
+fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
+    let command = command.mut_subcommands(|subcommand| with_footer(subcommand, footer));
     let style = *command.get_styles().get_header();
-    let section = |(title, name): (&str, &str)| {
-        let mut sections = include_str!("help.txt").split("\n[");
-        let lines = sections.find_map(|text| text.strip_prefix(name)?.strip_prefix("]\n"))?;
-        let lines = lines.trim_end().replace('\n', "\n  ");
-        Some(format!("{style}{title}:{style:#}\n  {lines}\n"))
+    let section = |title: &str, lines: &str| {
+        format!("{style}{title}:{style:#}\n  {}\n", lines.trim_end().replace('\n', "\n  "))
     };
-    let sections = [("Examples", command.get_name()), ("Exit codes", "exit codes")];
-    let sections: Vec<String> = sections.into_iter().filter_map(section).collect();
-    command.after_help(sections.join("\n"))
+    let examples = footer.examples.get(command.get_name());
+    let examples = examples.map(|lines| section("Examples", lines) + "\n").unwrap_or_default();
+    command.after_help(examples + &section("Exit codes", &footer.exit_codes))
 }
 
 /// Prints the help that was asked for, or why the arguments are wrong.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use lbsim_answers::output::Failure;
-use lbsim_answers::questions::{FORM, Form, llm, load, model};
+use lbsim_answers::questions::{FORM, Form, Question, llm, load, model};
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
 
@@ -144,9 +144,9 @@ fn enough(scenario: &Scenario, path: &str) -> String {
 fn guesses<const N: usize>(form: &Form<N>, text: &str, missed: &[usize]) -> String {
     let settings: toml::Table = text.parse().expect("it was read");
     let row = |number: &usize| {
-        let (key, [.., ask]) = (form.may_miss[*number], form.questions()[*number]);
+        let key = form.may_miss[*number];
         let value = at(&settings, key).expect("each question has a key");
-        let ask = toml::Value::from(ask);
+        let ask = toml::Value::from(&*form.questions()[*number].text);
         format!("\n[[guessed]]\nkey = \"{key}\"\nvalue = {value}\nask = {ask}\n")
     };
     let rows = missed.iter().map(row).collect::<String>();
@@ -171,7 +171,9 @@ fn answers<const N: usize>(
     mut terminal: Option<impl BufRead>,
 ) -> Result<[String; N], String> {
     let (mut answers, mut missing) = (form.examples(), Vec::new());
-    for (number, [option, example, question]) in form.questions().into_iter().enumerate() {
+    for (number, Question { option, example, text: question }) in
+        form.questions().iter().enumerate()
+    {
         let mut accept = |answer: &str| form.accept(&mut answers, number, &read(option, answer)?);
         if let Some(answer) = given[number] {
             accept(answer).map_err(|problem| format!("{option} {answer}: {problem}"))?;
@@ -242,7 +244,7 @@ mod tests {
             options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "nothing"]);
             options[option] = Some(wrong.to_owned());
             let problem = answers(&FORM, options.each_ref(), none).expect_err(wrong);
-            assert!(problem.starts_with(FORM.questions()[option][0]), "{problem}");
+            assert!(problem.starts_with(&FORM.questions()[option].option), "{problem}");
         }
     }
 }

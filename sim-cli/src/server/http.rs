@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// Longest first line and headers together [bytes].
 const HEAD_MAX: usize = 8 << 10;
 const HEADERS_MAX: usize = 64;
-const BODY_MAX: usize = 1 << 20;
+/// The largest request body, in bytes. The page sends up to 20 MB of access logs in Base64.
+const BODY_MAX: usize = 32 << 20;
 /// On one computer a connection is refused within this time.
 const REFUSAL_MAX: Duration = Duration::from_millis(50);
 /// A request must be complete after this time.
@@ -51,7 +52,7 @@ impl Request {
             return Err((411, "the length of the body is not stated"));
         }
         if length > BODY_MAX {
-            return Err((413, "the body is longer than 1 MiB"));
+            return Err((413, "the body is longer than 32 MiB"));
         }
         while request.body.len() < length {
             more(stream, until, &mut request.body)?;

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use lbsim_import::trace::Traces;
 use sim_core::config::{Arrivals, Scenario, TraceConfig};
+use sim_core::document::tables::built_in;
 
 use crate::room::ROOT;
 
@@ -60,16 +61,24 @@ fn notes(traces: &Traces, file: &Path) -> String {
     notes.map(|note| format!("note: {note}\n").replace(&*file, "FILE")).collect()
 }
 
-/// Method: each part of `tests/traces.txt` is a format with settings, and a trace. They cover
+#[derive(serde::Deserialize)]
+struct TraceCase {
+    format: String,
+    #[serde(default)]
+    settings: String,
+    text: String,
+}
+
+/// Method: each entry of `tests/traces.toml` is a format with settings, and a trace. They cover
 /// windows, scales, late lines and seconds within which requests are spread, always in the same way. What is easily misread
 /// is read right, or the message names the setting that helps.
 #[test]
 fn every_format_is_read() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let mut found = String::new();
-    for part in include_str!("../traces.txt").trim_end().split("\n\n") {
-        let (title, text) = part.split_once('\n').expect("a title");
-        let (format, settings) = title.split_once(' ').unwrap_or((title, ""));
+    for TraceCase { format, settings, text } in &built_in(include_str!("../traces.toml"), "trace") {
+        let title = format!("{format} {settings}");
+        let title = title.trim_end();
         fs::write(file.path(), text).expect("written");
         let traces = lbsim_answers::traces();
         let rows = requests(&traces, file.path(), &config(file.path(), format, settings));

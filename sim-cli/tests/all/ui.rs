@@ -6,6 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::room::{Room, SMALL, has, run};
@@ -125,7 +127,7 @@ fn only_its_own_page_is_answered() {
         (format!("GET /own.toml HTTP/1.1\r\n{host}{key}\r\n"), 404),
         (format!("OPTIONS /film HTTP/1.1\r\n{host}\r\n"), 403),
         (format!("GET /film HTTP/1.1\r\n{host}{key}\r\n"), 404),
-        (format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: 1048577\r\n\r\n"), 413),
+        (format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: 33554433\r\n\r\n"), 413),
         (format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: -1\r\n\r\n"), 400),
         (format!("POST /run HTTP/1.1\r\n{host}{key}Transfer-Encoding: chunked\r\n\r\n"), 411),
         (format!("POST /film HTTP/1.1\r\n{host}{key}Content-Length: 2\r\n\r\n{{}}"), 400),
@@ -310,9 +312,19 @@ fn a_fleet_comes_from_answers_or_from_a_configuration() {
     assert_eq!([&header["servers"], &header["requests_per_s"]], [2.0, 90.0]);
     assert!(header["load"].as_f64().is_some_and(|load| (load - 0.45).abs() < 1e-3), "{header}");
     assert_eq!(import(SMALL, none()), (200, json!({ "toml": SMALL })));
-    let (status, log) = import("10.0.0.1 - - [01/Jan/2026] \"GET / HTTP/1.1\" 200 1\n", none());
-    assert_eq!(status, 422);
-    has(&log.to_string(), &["From access logs"]);
+    assert_eq!(import("neither a log nor a configuration", none()).0, 422);
+
+    // Ten requests per second for 30 s, each 50 ms long.
+    let line = |number: u32| {
+        format!("{{\"time\": {}, \"duration_ms\": 50}}\n", 1.8e9 + f64::from(number) / 10.0)
+    };
+    let base64 = STANDARD.encode((0..=300).map(line).collect::<Vec<_>>().concat());
+    let logs = json!([{ "name": "access.log", "base64": base64 }]);
+    let request = json!({ "text": proxy, "logs": logs, "answers": [null, "25%"] });
+    let (_, imported) = ui.ask("POST /import", &request.to_string());
+    assert_eq!(imported["lacks"], json!([false, false]), "{imported}");
+    let (header, ..) = ui.film(&json!({ "toml": imported["toml"] }));
+    assert!(header["requests_per_s"].as_f64().is_some_and(|rate| (rate - 10.0).abs() < 0.1));
 }
 
 #[test]

@@ -230,7 +230,7 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
 /// Keys of [`FaultKind::Add`]: those of a group, or the name of a `[[servers]]` group.
 fn added(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
     match keys {
-        // They stand in `keys.txt`.
+        // `keys.toml` documents them.
         Keys::List(..) => {}
         Keys::Read(reader, section) => match section.get(reader, "group") {
             Some(like) => {

@@ -312,7 +312,7 @@ pub fn read(
 pub fn fleet_key(behind: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
     match keys {
         Keys::Read(reader, section) => drop(section.get(reader, "fleet")),
-        // `keys.txt` explains it.
+        // `keys.toml` explains it.
         Keys::Write(_) | Keys::List(..) => {}
         Keys::Check(checker) => {
             for FleetBehind { name, scenario, .. } in behind {

@@ -7,6 +7,8 @@ use crate::base::arrange::Arrange;
 use crate::document::error::ConfigError;
 use crate::document::prelude::*;
 use crate::document::reader::UNKNOWN_KEY;
+use crate::document::settings::KeyDescription;
+use crate::document::tables::built_in;
 
 pub use crate::document::settings::Key;
 
@@ -14,6 +16,9 @@ pub use crate::document::settings::Key;
 const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes servers workload.arrivals requests workload.keys \
      workload.timeout workload.proxy_timeout workload.cancel_on_timeout workload.retries.max workload.retries.budget workload.retries.on \
      workload.retries.avoid workload priorities zones subset policy heartbeat discovery gossip membership faults";
+
+static UNDECLARED: LazyLock<Vec<KeyDescription>> =
+    LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
 
 pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let (mut keys, mut place) = (Vec::new(), None);
@@ -25,10 +30,10 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let mut placed: Vec<_> = placed.collect();
     placed.arrange_by_key(|(place, _)| *place);
     let mut keys: Vec<Key> = placed.into_iter().map(|(_, key)| key).collect();
-    for row in include_str!("keys.txt").lines().filter(|row| !row.starts_with('#')) {
-        let (next, row) = row.split_once('|').expect("the key that follows it");
-        let at = keys.iter().position(|key| key.path == next.trim()).unwrap_or(keys.len());
-        keys.insert(at, Key::of_row(row));
+    for description in UNDECLARED.iter() {
+        let is_next = |key: &Key| description.before.as_deref() == Some(key.path);
+        let position = keys.iter().position(is_next).unwrap_or(keys.len());
+        keys.insert(position, description.key());
     }
     keys
 });

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::Deserialize;
+
 use super::checker::Checker;
 use super::kinds::Kind;
 use super::reader::{Item, Section, SettingsReader, join};
@@ -22,12 +24,27 @@ pub struct Key {
     pub meaning: &'static str,
 }
 
-impl Key {
-    /// Of a key without a declaration: `path | unit | default | range | meaning`.
-    pub fn of_row(row: &'static str) -> Self {
-        let cells = row.split('|').map(str::trim).collect::<Vec<_>>().try_into();
-        let [path, unit, default, range, meaning] = cells.expect("five cells");
-        Self { path, unit, default, range, meaning }
+/// The documentation of a key that `settings!` does not declare, as a `keys.toml` file has it.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyDescription {
+    /// The path of the key that follows this one in the list. `None` puts it last.
+    pub before: Option<String>,
+    path: String,
+    #[serde(default)]
+    unit: String,
+    #[serde(default)]
+    default: String,
+    #[serde(default)]
+    range: String,
+    meaning: String,
+}
+
+impl KeyDescription {
+    /// Returns the key as the list of keys shows it.
+    pub fn key(&'static self) -> Key {
+        let Self { path, unit, default, range, meaning, .. } = self;
+        Key { path, unit, default, range, meaning }
     }
 }
 

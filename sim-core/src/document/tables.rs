@@ -1,5 +1,6 @@
 //! Dotted keys in tables of TOML without places.
 
+use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 /// Gives a dotted key a value in TOML. Tables are joined.
@@ -33,4 +34,13 @@ pub fn take(settings: &mut Table, path: &str) -> Option<Value> {
         None => settings.remove(path),
         Some((first, inner)) => take(settings.get_mut(first)?.as_table_mut()?, inner),
     }
+}
+
+/// Reads the `[[name]]` tables of a TOML file that is compiled into lbsim.
+///
+/// Panics if the file has no such tables or if one does not match `T`. That is a bug in lbsim.
+pub fn built_in<T: DeserializeOwned>(text: &str, name: &str) -> Vec<T> {
+    let mut file: Table = text.parse().expect("a built-in file is TOML");
+    let tables = file.remove(name).expect("a built-in file has its tables");
+    tables.try_into().expect("a built-in table has the expected keys")
 }

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use lbsim_import::trace::SkippedLines;
+use serde::Deserialize;
 use sim_core::base::time::seconds;
 use sim_core::config::{Arrivals, Scenario};
+use sim_core::document::tables::built_in;
 use sim_core::report::{Point, Results};
 use toml::Value;
 
@@ -12,6 +14,14 @@ use crate::output::{listed, number};
 
 /// Share of the run without a request at its end that is no chance.
 const SILENCE_LEAST: f64 = 0.05;
+
+/// An entry of `limits.toml`, which describes the fields.
+#[derive(Deserialize)]
+struct Limit {
+    metric: String,
+    description: String,
+    keys: Vec<String>,
+}
 
 /// A line for each limit that was met.
 pub fn text(results: &Results, skipped: &[SkippedLines]) -> String {
@@ -23,9 +33,7 @@ pub fn text(results: &Results, skipped: &[SkippedLines]) -> String {
         runs => format!(" (mean of {runs} runs)"),
     };
     let mut lines = Vec::new();
-    for row in include_str!("limits.txt").lines().filter(|row| !row.starts_with('#')) {
-        let cells = row.split(" | ").collect::<Vec<_>>().try_into();
-        let [metric, what, keys] = cells.expect("three cells");
+    for Limit { metric, description, keys } in &built_in(include_str!("limits.toml"), "limit") {
         let mean = |point: &Point| point.mean(metric).unwrap_or(0.0);
         let most = points.iter().map(mean).fold(0.0, f64::max);
         if most > 0.0 {
@@ -38,7 +46,7 @@ pub fn text(results: &Results, skipped: &[SkippedLines]) -> String {
             let keys = listed(&keys.into_iter().collect::<Vec<_>>());
             let colon = if keys.is_empty() { "" } else { ": " };
             let (up_to, most) = (if points.len() > 1 { "up to " } else { "" }, number::count(most));
-            lines.push(format!("{up_to}{most} {what}{runs}{colon}{keys}\n"));
+            lines.push(format!("{up_to}{most} {description}{runs}{colon}{keys}\n"));
         }
     }
     lines.extend(end_of_trace(&points[0]));
@@ -58,7 +66,7 @@ fn cold_chats(scenario: &Scenario) -> Option<String> {
 }
 
 /// The values of `keys` that hold under a policy.
-fn keys_of(settings: &Value, policy: &str, is_system: bool, keys: &str) -> Vec<String> {
+fn keys_of(settings: &Value, policy: &str, is_system: bool, keys: &[String]) -> Vec<String> {
     let own = settings.get("policy").and_then(|policies| policies.get(policy));
     let of_key = |key: &str| {
         let own = own.map_or_else(Vec::new, |own| values(own, key));
@@ -69,7 +77,7 @@ fn keys_of(settings: &Value, policy: &str, is_system: bool, keys: &str) -> Vec<S
     let is_had = |key: &String| !(is_system && key.ends_with("on_no_server = \"reject\""));
     // A proxy passes on what the servers behind it refuse: their limits count, not its own.
     let is_meant = |key: &&str| settings.get("fleet").is_none() || !key.starts_with("servers.");
-    keys.split(' ').filter(is_meant).flat_map(of_key).filter(is_had).collect()
+    keys.iter().map(String::as_str).filter(is_meant).flat_map(of_key).filter(is_had).collect()
 }
 
 /// `servers.0.backlog = 16`, for each value of the settings that the path leads to.
@@ -127,7 +135,12 @@ mod tests {
             ("linkerd", true, "policy.linkerd.on_no_server = { queue = { limit = 9 } }"),
             ("random", false, "on_no_server = \"reject\""),
         ] {
-            let found = keys_of(&settings, policy, is_system, "max_fails on_no_server");
+            let found = keys_of(
+                &settings,
+                policy,
+                is_system,
+                &["max_fails", "on_no_server"].map(String::from),
+            );
             assert_eq!(found.join(", "), expected);
         }
     }

@@ -44,19 +44,42 @@ function makeOwn(questions) {
   makeImport(asked, open, failed);
 }
 
-/** A configuration says neither how many requests come, nor how busy servers are: the form asks once it has one. */
+/** The most bytes of access logs that the page reads. They are held in memory several times. */
+const LOG_BYTES_MAX = 20e6;
+
+/** Reads a file as the import request wants it: its name, and its bytes in Base64. */
+const upload = file => new Promise((resolve, reject) => {
+  const reader = new FileReader();
+  reader.onload = () => resolve({ name: file.name, base64: reader.result.split(',').at(-1) });
+  reader.onerror = () => reject(reader.error);
+  reader.readAsDataURL(file);
+});
+
+/** The import form. It asks for the request rate and the utilization if the files do not give them. */
 function makeImport(asked, open, failed) {
-  const form = $('#import'), [area, chooser, more, ...inputs] = form.querySelectorAll('textarea, input, fieldset');
-  let name = '', read, typing;
+  const form = $('#import');
+  const [area, chooser, logChooser, more, ...inputs] = form.querySelectorAll('textarea, input, fieldset');
+  let name = '', logs = [], read, typing;
   const look = async () => {
-    const { value: text } = area;
-    const { found = '', lacks = [], error } = text.trim() ? await asked('/import', { text, answers: [null, null] }) : {};
-    if (text !== area.value) return;
-    read = error ? null : text;
+    const { value: text } = area, sent = logs, isEmpty = !text.trim() && !logs.length;
+    const { found = '', lacks = [], error } = isEmpty ? {} : await asked('/import', { text, logs, answers: [null, null] });
+    if (text !== area.value || sent !== logs) return;
+    read = error || isEmpty ? null : text;
     more.hidden = !lacks.includes(true);
-    more.querySelector('p').textContent = `${found}. Its configuration does not say:`;
+    more.querySelector('p').textContent = `${found}. The files do not say:`;
     inputs.forEach((input, index) => { input.disabled = input.parentElement.hidden = !lacks[index]; });
   };
+  const readLogs = async () => {
+    const files = [...logChooser.files];
+    [logs, read] = [[], null];
+    if (files.reduce((bytes, { size }) => bytes + size, 0) > LOG_BYTES_MAX) {
+      logChooser.value = '';
+      throw new Error('These logs are larger than 20 MB. Choose a shorter log, or run: lbsim drill access.log haproxy.cfg');
+    }
+    logs = await Promise.all(files.map(upload));
+    await look();
+  };
+  logChooser.onchange = () => readLogs().catch(failed);
   for (const input of inputs) input.disabled = true;
   area.oninput = () => {
     clearTimeout(typing);
@@ -68,11 +91,12 @@ function makeImport(asked, open, failed) {
     area.oninput();
   };
   const submit = async () => {
+    if (!area.value.trim() && !logs.length) throw new Error('Paste a configuration, or choose a file or an access log.');
     if (read !== area.value) await look();
     if (read !== area.value || !form.reportValidity()) return;
     const answers = inputs.map(({ disabled, value }, index) => disabled ? null : value + ['/s', '%'][index]);
-    const { toml, found, error } = await asked('/import', { text: read, answers });
-    if (!error) open({ toml, file: found && { name, text: read } });
+    const { toml, found, error } = await asked('/import', { text: read, logs, answers });
+    if (!error) open({ toml, file: found && read.trim() ? { name, text: read } : undefined });
   };
   form.onsubmit = event => {
     event.preventDefault();

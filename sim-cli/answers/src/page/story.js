@@ -58,7 +58,7 @@ function showStart() {
   $('#begin').append(
     make('a', { className: 'main', href: '#tour-1' }, 'Take the tour'),
     make('button', { className: 'plain', onclick: () => $('#own').showModal() }, 'Your own fleet'),
-    make('p', { className: 'on-site' }, 'It all runs in your browser. For your logs, ', make('a', { href: 'README.html' }, 'install lbsim'), '.'),
+    make('p', { className: 'on-site' }, 'Everything runs in your browser. For large logs, ', make('a', { href: 'README.html' }, 'install lbsim'), '.'),
   );
 }
 

@@ -7,16 +7,29 @@ mod behind; // what servers wait for
 use std::borrow::Cow;
 
 use lbsim_import::Slots;
+use serde::Deserialize;
 use sim_core::config::{ConfigError, Scenario};
+use sim_core::document::tables::built_in;
 
 use crate::output::number::rounded;
 
 /// A scenario file from a name, the answers, and the rate of requests [1/s] once it is known; or what is wrong.
 type ToFile<const N: usize> = fn(&str, &[String; N], Option<f64>) -> Result<String, String>;
 
+/// A question of `lbsim new`: an entry of `questions.toml`.
+#[derive(Deserialize)]
+pub struct Question {
+    /// The command-line option that answers the question, such as `--servers`.
+    pub option: String,
+    /// A valid answer.
+    pub example: String,
+    /// The question as it is shown to the user.
+    pub text: String,
+}
+
 /// Questions, and the file that their answers make.
 pub struct Form<const N: usize> {
-    /// In `questions.txt`.
+    /// The name of the form's tables in `questions.toml`.
     name: &'static str,
     /// The first may be left out where nobody is asked. These are their keys; their values are guesses then.
     pub may_miss: &'static [&'static str],
@@ -69,20 +82,17 @@ pub fn fleet(given: &[String; 7 - OF_TODAY]) -> Result<String, (usize, String)> 
 impl<const N: usize> Form<N> {
     /// Whether somebody has to answer it.
     pub fn needs(&self, number: usize) -> bool {
-        number >= self.may_miss.len() && self.questions()[number][1] != behind::NOTHING
+        number >= self.may_miss.len() && self.questions()[number].example != behind::NOTHING
     }
 
-    /// Option, an answer that is possible, question.
-    pub fn questions(&self) -> [[&'static str; 3]; N] {
-        let mut forms = include_str!("questions.txt").split("\n[");
-        let rows = forms.find_map(|form| form.strip_prefix(self.name)).expect("a form");
-        let cells = |row: &'static str| row.split(" | ").collect::<Vec<_>>().try_into();
-        let rows = rows.lines().skip(1).filter(|row| !row.is_empty()).map(cells);
-        rows.collect::<Result<Vec<_>, _>>().expect("three cells").try_into().expect("all")
+    /// The questions in the order in which they are asked.
+    pub fn questions(&self) -> [Question; N] {
+        let questions = built_in(include_str!("questions.toml"), self.name);
+        questions.try_into().ok().expect("questions.toml has one entry per answer")
     }
 
     pub fn examples(&self) -> [String; N] {
-        self.questions().map(|[_, example, _]| example.to_owned())
+        self.questions().map(|question| question.example)
     }
 
     /// Replaces an answer. It must be possible with the others.

@@ -8,6 +8,8 @@ use std::cell::RefCell;
 use std::io::{self, Cursor, Write};
 
 use anstream::adapter::strip_str;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::StoreError;
 use bench_harness::execute::Executor;
 use bench_harness::files;
@@ -27,13 +29,10 @@ use self::opened::{START, samples};
 use crate::answer;
 use crate::drill::Fleet;
 use crate::output::{EXIT_TEMPORARY, Failure, errors};
-use crate::questions::{self, FORM, OF_TODAY};
+use crate::questions::{self, FORM, OF_TODAY, Question};
 use crate::scenario::{Overrides, has_any};
 
 const ENDED: &str = "a newer request has ended this one";
-
-const NO_CONFIGURATION: &str =
-    "this is no configuration and no answer of Prometheus. For a log, see \"From access logs\"";
 
 /// Why a request has no result: status and errors.
 pub type Refusal = (u16, Value);
@@ -65,11 +64,23 @@ struct File {
     text: String,
 }
 
-/// A configuration, and the answers to what it does not say: how many requests come, and how busy servers are.
+/// What the import form of the page sends.
 #[derive(Deserialize)]
 struct Pasted {
+    /// A proxy configuration or a scenario. It may be empty if there are logs.
     text: String,
+    #[serde(default)]
+    logs: Vec<Upload>,
+    /// The request rate and the utilization, where the files do not give them.
     answers: [Option<String>; 2],
+}
+
+/// A file that the user selected in the page.
+#[derive(Deserialize)]
+struct Upload {
+    name: String,
+    /// The bytes of the file, which may be compressed.
+    base64: String,
 }
 
 /// What a policy does, without whose it is: `weighted turns` of `NGINX's default: weighted turns`. Others have it too.
@@ -87,10 +98,10 @@ fn created(body: &[u8]) -> Result<Value, Refusal> {
     questions::fleet(&answers).map(|toml| json!({ "toml": toml })).map_err(wrong)
 }
 
-/// A scenario from the configuration of a load balancer, what was `found` in it, and which answers it `lacks`. Its comment says what
+/// A scenario from a proxy configuration and access logs, what was `found` in it, and which answers it `lacks`. Its comment says what
 /// was understood and what is to be checked. One that is a scenario already stays as it is.
 fn imported(body: &[u8]) -> Result<Value, Refusal> {
-    let Pasted { text, answers: [rate, busy] } = parsed(body)?;
+    let Pasted { text, logs, answers: [rate, busy] } = parsed(body)?;
     if has_any(&text, &["servers"]) {
         return Ok(json!({ "toml": text }));
     }
@@ -98,10 +109,19 @@ fn imported(body: &[u8]) -> Result<Value, Refusal> {
     let rate = rate.as_deref().map(str::parse).transpose().map_err(wrong)?;
     let slots = busy.as_deref().map(str::parse).transpose().map_err(wrong)?;
     let mut files = Files::default();
-    let bytes = Box::new(Cursor::new(text.into_bytes()));
-    files.add(Input { name: "the configuration".to_owned(), bytes }).map_err(wrong)?;
-    let imported = files.without_logs(&Known { slots, rate, ..Known::default() });
-    let imported = imported.ok_or_else(|| refusal(422, NO_CONFIGURATION))?.map_err(wrong)?;
+    let mut add = |name: String, bytes: Vec<u8>| {
+        files.add(Input { name, bytes: Box::new(Cursor::new(bytes)) }).map_err(wrong)
+    };
+    if logs.is_empty() || !text.trim().is_empty() {
+        add("the pasted text".to_owned(), text.into_bytes())?;
+    }
+    for Upload { name, base64 } in logs {
+        add(name, STANDARD.decode(base64).map_err(|error| refusal(400, &error.to_string()))?)?;
+    }
+    let bad_lines_max = TraceConfig::default().bad_lines_max;
+    let known = Known { slots, rate, bad_lines_max, ..Known::default() };
+    // A browser has no file system for a trace.
+    let imported = files.import(&known, None).map_err(wrong)?;
     let (toml, found) = (imported.scenario(), imported.found.first());
     Ok(json!({ "toml": toml, "found": found, "lacks": imported.lacks() }))
 }
@@ -150,8 +170,8 @@ impl Opened {
             json!({ "name": policy.name(), "about": policy.about(), "group": "Policies alone" })
         });
         let questions = FORM.questions().into_iter().skip(OF_TODAY);
-        let questions =
-            questions.map(|[_, example, text]| json!({ "text": text, "example": example }));
+        let questions = questions
+            .map(|Question { example, text, .. }| json!({ "text": text, "example": example }));
         let tour: toml::Table = files::text("tour.toml").parse().expect("TOML");
         json!({
             "policies": systems.chain(presets).chain(plain).collect::<Vec<_>>(),

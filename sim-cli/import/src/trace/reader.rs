@@ -262,8 +262,6 @@ pub fn peek(source: Source) -> io::Result<(String, Source)> {
 pub fn decompressed(source: Source) -> io::Result<Source> {
     let mut file = BufReader::new(source);
     Ok(match file.fill_buf()? {
-        // Browsers get no such files, and load every byte of this program.
-        _ if cfg!(target_family = "wasm") => Box::new(file),
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => Box::new(DecodeReaderBytes::new(file)),
         [0x1F, 0x8B, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
         [0x28, 0xB5, 0x2F, 0xFD, ..] => Box::new(Zstd(file, ruzstd::decoding::FrameDecoder::new())),

@@ -11,6 +11,7 @@ use std::time::Duration;
 use lbsim_import::proxy::{self, edit::Configured};
 use saphyr::{LoadableYamlNode, Yaml};
 use sim_core::config::Scenario;
+use sim_core::document::tables::built_in;
 use toml::Table;
 
 use super::{CHANGES, Change, Condition, Placeholder, entries};
@@ -283,8 +284,13 @@ fn lines_are_tried_where_they_change_anything() {
     assert_eq!(["3s", "5s", "6s"].map(repeats), [false, false, true]);
 }
 
-/// Files as people have them, each with finished lines that it must get.
-const OWN: &str = include_str!("own.txt");
+/// A configuration file, and some of the steps that a drill must print for it.
+#[derive(serde::Deserialize)]
+struct EditCase {
+    name: String,
+    text: String,
+    steps: Vec<String>,
+}
 
 /// Changes whose import differs slightly: it has no retry delay instead of 1 µs, and it also
 /// shortens the wait in the queue.
@@ -307,9 +313,7 @@ pub fn meant(file: &str, change: Option<&Change>) -> (Scenario, Vec<Change>) {
 #[test]
 fn finished_lines_mean_what_was_simulated() {
     let mut wrong = Vec::new();
-    for case in OWN.split("\n=== ").skip(1) {
-        let (text, expected) = case.split_once("\n--- it gets\n").expect("two parts");
-        let (name, text) = text.split_once('\n').expect("a name");
+    for EditCase { name, text, steps: expected } in &built_in(include_str!("edits.toml"), "case") {
         let (today, changes) = meant(text, None);
         let file = Configured::new(name.to_owned(), text, &today.name).expect(name);
         let mut told = String::new();
@@ -322,7 +326,7 @@ fn finished_lines_mean_what_was_simulated() {
             let differ = differ.filter(|_| !NEARLY.iter().any(|own| change.line.contains(own)));
             wrong.extend(differ.map(|lines| format!("{name}, {}: {lines:?}", change.line)));
         }
-        let missing = expected.split("\n\n").filter(|part| !told.contains(part.trim_end()));
+        let missing = expected.iter().filter(|part| !told.contains(part.trim_end()));
         wrong.extend(missing.map(|part| format!("{part}\nis not in\n{told}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

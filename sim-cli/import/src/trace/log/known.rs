@@ -1,23 +1,43 @@
 //! Programs that are known by their lines, and logs of web servers whose format is the user's own.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
+use serde::Deserialize;
 use sim_core::base::arrange::Arrange;
 use sim_core::base::time::{MICROSECOND, Nanos, SECOND};
+use sim_core::document::tables::built_in;
 use sim_core::model::trace::Stamp;
 
 use super::{Column, Field, Fields, Part, are_most, names, parse_length, split, unit};
 
-/// A row of `formats.txt`.
+static FORMATS: LazyLock<Vec<LogFormat>> =
+    LazyLock::new(|| built_in(include_str!("formats.toml"), "format"));
+
+/// An entry of `formats.toml`, which describes the fields.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct LogFormat {
+    name: String,
+    system: String,
+    stamp: String,
+    columns: Vec<String>,
+    shapes: BTreeMap<String, String>,
+    fields: Vec<String>,
+}
+
+/// The program that wrote a log.
 #[derive(Default)]
 pub struct Program {
     pub name: &'static str,
+    /// The system's name in scenarios. Empty if the program is not a load balancer.
     pub system: &'static str,
+    /// Whether timestamps mark the start or the end of a request, if the program determines that.
     pub stamp: Option<Stamp>,
-    signs: &'static str,
-    pub parts: &'static str,
+    /// Where each part of a request is, in the syntax of `--field`.
+    pub parts: &'static [String],
 }
 
 /// Whether a line of HAProxy is of no request: `Server shop/web1 is DOWN`, or `[time] www/1: SSL handshake failure`.
@@ -73,20 +93,17 @@ pub fn columns(mut lines: Vec<Vec<&str>>) -> Vec<Column> {
 impl Program {
     /// The program that wrote these columns.
     pub fn of(columns: &[Column]) -> Option<Self> {
-        let rows = include_str!("formats.txt").lines().filter(|line| !line.starts_with('#'));
-        let mut programs = rows.map(|row| {
-            let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-            let [name, system, stamp, signs, parts] = cells.try_into().expect("five cells");
-            Self { name, system, stamp: Stamp::named(stamp), signs, parts }
-        });
-        let has = |sign: &str| match sign.split_once('=') {
-            None => columns.iter().any(|column| names::plain(&column.0).0.ends_with(sign)),
-            Some((number, start)) => {
-                let column = columns.iter().find(|column| column.0 == number);
-                column.is_some_and(|column| are_most(&column.1, |value| is_like(value, start)))
-            }
+        let has_name =
+            |name: &String| columns.iter().any(|column| names::plain(&column.0).0.ends_with(name));
+        let has_shape = |(number, shape): (&String, &String)| {
+            let column = columns.iter().find(|column| column.0 == *number);
+            column.is_some_and(|column| are_most(&column.1, |value| is_like(value, shape)))
         };
-        programs.find(|program| program.signs.split(' ').all(has))
+        let matches = |format: &&LogFormat| {
+            format.columns.iter().all(has_name) && format.shapes.iter().all(has_shape)
+        };
+        let LogFormat { name, system, stamp, fields, .. } = FORMATS.iter().find(matches)?;
+        Some(Self { name, system, stamp: Stamp::named(stamp), parts: fields })
     }
 }
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use serde::Deserialize;
 use serde_json::Value;
 use sim_core::base::arrange::Arrange;
 use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+use sim_core::document::tables::built_in;
 use sim_core::model::trace::Stamp;
 
 use super::known::{Program, by_values};
@@ -52,18 +54,30 @@ pub fn plain(name: &str) -> (String, Option<Nanos>) {
 /// A part, how sure its name is (0 is best), the unit that goes with the name [ns], and which time it is.
 type Meaning = (Part, usize, Option<Nanos>, Option<Stamp>);
 
-/// All names in `names.txt`. The first meaning of a name counts.
-static MEANINGS: LazyLock<BTreeMap<&str, Meaning>> = LazyLock::new(|| {
-    let rows = include_str!("names.txt").lines().filter(|row| !row.starts_with('#')).rev();
-    let meanings = rows.flat_map(|row| {
-        let (part, names) = row.split_once(": ").expect("a part and its names");
-        let part = Part::named(part).expect("a part");
-        names.split(' ').enumerate().map(move |(rank, name)| {
-            let (name, fixed) = name.split_once(':').unwrap_or((name, ""));
-            (name, (part, rank, unit(fixed), Stamp::named(fixed)))
-        })
-    });
-    meanings.collect()
+/// The names of one part of a request: an entry of `names.toml`, which describes the fields.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PartNames {
+    part: String,
+    names: Vec<String>,
+    #[serde(default)]
+    units: BTreeMap<String, String>,
+    #[serde(default)]
+    stamps: BTreeMap<String, String>,
+}
+
+/// The meaning of each name in `names.toml`. A name that several parts have belongs to the first.
+static MEANINGS: LazyLock<BTreeMap<String, Meaning>> = LazyLock::new(|| {
+    let mut meanings = BTreeMap::new();
+    for PartNames { part, names, units, stamps } in built_in(include_str!("names.toml"), "part") {
+        let part = Part::named(&part).expect("a part");
+        for (rank, name) in names.into_iter().enumerate() {
+            let unit_ns = units.get(&name).and_then(|name| unit(name));
+            let stamp = stamps.get(&name).and_then(|name| Stamp::named(name));
+            meanings.entry(name).or_insert((part, rank, unit_ns, stamp));
+        }
+    }
+    meanings
 });
 
 /// What a field is by its name. Whole names come before last words: `url.path` before `path` in another object.
@@ -155,7 +169,7 @@ pub fn log(
     by_user: &[NamedField],
 ) -> Result<Log, String> {
     let mut program = Program::of(columns).unwrap_or_default();
-    let places = program.parts.split_whitespace().map(|place| place.parse().expect("a field"));
+    let places = program.parts.iter().map(|place| place.parse().expect("a field"));
     let all: Vec<NamedField> = by_user.iter().cloned().chain(places).collect();
     let meanings = columns.iter().filter_map(|(name, values)| {
         let (part, rank, unit_ns, _) = meaning(name)?;

@@ -1,6 +1,7 @@
 //! The same five requests in each format, and lines that are easily misread.
 
 use super::*;
+use crate::tests::{Sample, samples};
 
 fn parse<'a>(log: &'a Log, line: &'a str) -> Entry<'a> {
     let found = log.parse(line, 1).unwrap_or_else(|error| panic!("{error}: {line}"));
@@ -20,7 +21,6 @@ const TEN_MS: i64 = 1_795_514_400_000;
 
 #[test]
 fn every_format_shows_the_same_requests() {
-    let samples = include_str!("samples.txt").trim_end();
     let formats = [
         ("HAProxy", MILLISECOND, true),
         ("Envoy", MILLISECOND, true),
@@ -32,8 +32,9 @@ fn every_format_shows_the_same_requests() {
         ("service", MICROSECOND, false),
         ("service", 1, false),
     ];
-    for (sample, (name, resolution_ns, has_server)) in samples.split("\n\n").zip(formats) {
-        let (title, lines) = sample.split_once('\n').expect("a title");
+    for (Sample { title, lines }, (name, resolution_ns, has_server)) in
+        samples().iter().zip(formats)
+    {
         let log = Log::recognise(lines, &[]).unwrap_or_else(|error| panic!("{title}: {error}"));
         assert_eq!((log.name, log.resolution_ns), (name, resolution_ns), "{title}");
         assert_eq!(lines.lines().count(), REQUESTS.len());
