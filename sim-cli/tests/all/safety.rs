@@ -46,16 +46,17 @@ fn an_imported_tcp_backend_gets_no_http_directive() {
 fn against_names_changed_lines_without_their_values() {
     let haproxy = "userlist admins\n  user admin insecure-password CANARY\n".to_owned()
         + &haproxy("  stats auth admin:CANARY\n  http-request set-header X-Key CANARY");
-    let nginx = "map $http_authorization $user {\n  CANARY admin;\n}\n\
+    let nginx = "map $http_authorization $user {\n  sslCANARY admin;\n}\n\
                  upstream app { server 192.0.2.1; server 192.0.2.2; }\n\
-                 server {\n  proxy_set_header X-Key CANARY;\n  proxy_pass http://app;\n}\n";
+                 server {\n  proxy_set_header X-Key CANARY;\n  proxy_pass http://app;\n}\n\
+                 server { proxy_pass http://user:CANARY@other?key=CANARY; }\n";
     let manifests = "apiVersion: v1\nkind: Secret\ndata:\n  key: |\n    CANARY\n    logCANARY\n---\n\
                      apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: app}\n\
                      spec:\n  replicas: 2\n  template:\n    spec:\n      containers:\n      \
                      - args:\n        - CANARY\n        env: [{name: KEY, value: CANARY}]\n";
     for (text, expected) in [
         (&*haproxy, &["2 of new: user\n", "5 of old: stats\n", ": http-request set-header\n"][..]),
-        (nginx, &["line 2 of new\n", "line 6 of new: proxy_set_header\n"]),
+        (nginx, &["line 2 of new: ssl*\n", "line 6 of new: proxy_set_header\n"]),
         (manifests, &["line 5 of new\n", "line 17 of old\n", "line 18 of new: env\n"]),
     ] {
         let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));

@@ -45,6 +45,15 @@ settings! {
         /// Any other protocol, such as plain TCP, FastCGI or gRPC, or HTTP that the load balancers do not parse.
         "other" => Other;
     }
+
+    /// A part of the load balancer configuration that a recommendation must leave as it is.
+    #[derive(Copy, Eq)]
+    pub enum KeptSetting {
+        "policy" => Policy;
+        "health_checks" => HealthChecks;
+        "retries" => Retries;
+        "attempt_timeout" => AttemptTimeout;
+    }
 }
 
 impl Accident {

@@ -90,6 +90,10 @@ settings! {
         /// What the load balancers speak with the servers. `lbsim drill` recommends HTTP directives only for http. No effect on
         /// results.
         "protocol" => protocol: Protocol = Protocol::Http, OneOf;
+        /// Settings that `lbsim drill` must not recommend changing. The import lists those that the configuration relies on in
+        /// a way that lbsim does not simulate. No effect on results.
+        "keep" => keep: Vec<KeptSetting> = Vec::new(),
+            Within("a list of policy, health_checks, retries, attempt_timeout", Several(OneOf)), "none";
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
         "guessed" => guessed: Vec<Guess> = Vec::new(), Tables;
         => Self::check;

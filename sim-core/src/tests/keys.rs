@@ -15,6 +15,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("objective", "as expect: tests of `lbsim drill`"),
     ("drill", "as objective"),
     ("protocol", "as objective"),
+    ("keep", "as objective"),
     ("guessed", "it warns people: config/guessed.rs"),
     ("system", "it stands for other keys: config/scenario/tests.rs, tests of presets"),
     ("policy.SYSTEM", "as system"),

@@ -5,8 +5,8 @@
 //! rules therefore read the settings of a change. `data/calibration/bad_url.csv` has the
 //! measurements on real proxies that they rest on.
 
-use sim_core::base::time::Nanos;
-use sim_core::config::Scenario;
+use sim_core::base::time::{Nanos, SECOND};
+use sim_core::config::{KeptSetting, Scenario};
 use sim_core::document::tables::at;
 use sim_core::document::units::parse_duration;
 use sim_core::model::failure::FailureKind;
@@ -15,6 +15,10 @@ use toml::{Table, Value};
 /// Outlier detection that may eject more than this fraction of the servers can cause an outage.
 /// It is Envoy's default panic threshold: the point at which Envoy stops trusting its own checks.
 const EJECTED_FRACTION_MAX: f64 = 0.5;
+
+/// The longest default response timeout of any proxy that lbsim knows: that of NGINX and AWS ALB.
+/// A longer one was raised on purpose, for example for WebSockets or downloads.
+const DEFAULT_TIMEOUT_MAX_NS: Nanos = 60 * SECOND;
 
 /// The reason why a change is never recommended for a fleet, whatever the simulation shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +30,12 @@ pub enum Hazard {
     /// The current outlier detection can eject most servers, and the change gives it more failures
     /// to count.
     MassEjection,
+    /// The change touches a setting that the scenario lists under `keep`.
+    KeptSetting,
+    /// The change stops marking servers down, so backup servers would never receive traffic.
+    NoFailover,
+    /// The change shortens a response timeout that was raised on purpose.
+    DeliberateTimeout,
 }
 
 /// A side effect of a change that is printed with the recommendation.
@@ -42,6 +52,8 @@ pub enum Risk {
     },
     /// The change marks a server down when its health check takes longer than this.
     CheckTimeout { timeout_ns: Nanos },
+    /// The change aborts a request when its server sends nothing for this long.
+    ResponseTimeout { timeout_ns: Nanos },
 }
 
 /// Returns the risks of applying `settings` to the load balancers of `tier`.
@@ -68,26 +80,48 @@ pub fn assess(
         None => max_retries > current.max && current.on.contains(&kind),
     };
 
-    let mut risks = Vec::new();
+    let shorter_timeout_ns = duration_ns("workload.retries.attempt_timeout")
+        .filter(|new| current.attempt_timeout_ns.is_none_or(|old| *new < old));
     let reached_server = [FailureKind::Lost, FailureKind::Failed, FailureKind::TimedOut];
-    if reached_server.into_iter().any(adds_retries_after) {
+    // With a shorter timeout, existing retries also replay requests that would have succeeded.
+    let replays = reached_server.into_iter().any(adds_retries_after)
+        || shorter_timeout_ns.is_some()
+            && max_retries > 0
+            && current.on.contains(&FailureKind::TimedOut);
+
+    let touches = |kept: &KeptSetting| match kept {
+        KeptSetting::Policy => settings.contains_key("of"),
+        KeptSetting::HealthChecks => settings.contains_key("health_checks"),
+        KeptSetting::Retries => replays,
+        KeptSetting::AttemptTimeout => shorter_timeout_ns.is_some(),
+    };
+    if tier.keep.iter().any(touches) {
+        return Err(Hazard::KeptSetting);
+    }
+    let ejects_most = balancer
+        .health
+        .outlier_ejection
+        .is_some_and(|detection| detection.max_ejected > EJECTED_FRACTION_MAX);
+    if ejects_most && (adds_retries_after(FailureKind::Failed) || shorter_timeout_ns.is_some()) {
+        return Err(Hazard::MassEjection);
+    }
+    let has_backups = tier.servers.iter().any(|group| group.priority > 0);
+    if has_backups && at(settings, "max_fails") == Some(&0.into()) {
+        return Err(Hazard::NoFailover);
+    }
+    if shorter_timeout_ns.is_some() && current.attempt_timeout_ns > Some(DEFAULT_TIMEOUT_MAX_NS) {
+        return Err(Hazard::DeliberateTimeout);
+    }
+
+    let mut risks = Vec::new();
+    if replays {
         risks.push(Risk::Retries {
             guard: guard.ok_or(Hazard::UnguardedRetries)?.to_owned(),
             attempts: max_retries + 1,
             measured_load: measured_load.map(str::to_owned),
         });
     }
-
-    let ejects_most = balancer
-        .health
-        .outlier_ejection
-        .is_some_and(|detection| detection.max_ejected > EJECTED_FRACTION_MAX);
-    let shortens_timeout = duration_ns("workload.retries.attempt_timeout")
-        .is_some_and(|new| current.attempt_timeout_ns.is_none_or(|old| new < old));
-    if ejects_most && (adds_retries_after(FailureKind::Failed) || shortens_timeout) {
-        return Err(Hazard::MassEjection);
-    }
-
+    risks.extend(shorter_timeout_ns.map(|timeout_ns| Risk::ResponseTimeout { timeout_ns }));
     let current_check_ns = balancer.health.health_checks.map(|checks| checks.timeout_ns);
     if let Some(timeout_ns) = duration_ns("health_checks.timeout")
         && current_check_ns.is_none_or(|old| timeout_ns < old)

@@ -168,6 +168,11 @@ pub fn risk(risk: &Risk) -> String {
                 measured.unwrap_or_default()
             )
         }
+        Risk::ResponseTimeout { timeout_ns } => format!(
+            "A request fails if its server sends nothing for {}. Confirm that you have no slower \
+             endpoints, long polls or idle WebSockets.",
+            format_duration(*timeout_ns)
+        ),
         Risk::CheckTimeout { timeout_ns } => format!(
             "A health check that takes longer than {} counts as failed. Confirm that yours is \
              faster under peak load, or every server will be marked down.",
@@ -185,11 +190,23 @@ pub fn risks(change: &Change) -> String {
 pub const fn hazard(hazard: Hazard) -> &'static str {
     match hazard {
         Hazard::NotHttp => {
-            "Directives that need HTTP were not tried. The backend is not known to use HTTP."
+            "Directives that need HTTP were not tried for servers that are not known to use HTTP."
         }
         Hazard::UnguardedRetries => {
             "Retries after an error response or a timeout were not tried. This proxy's retry \
              setting cannot exclude non-idempotent requests, so a POST could run twice."
+        }
+        Hazard::KeptSetting => {
+            "Changes to the settings that the scenario lists under `keep` were not tried. The \
+             import says why it listed them."
+        }
+        Hazard::NoFailover => {
+            "Changes that need `max_fails=0` were not tried. No server would ever be marked down, \
+             so your backup servers might never take over."
+        }
+        Hazard::DeliberateTimeout => {
+            "A shorter response timeout was not tried. Yours is above the default, which suggests \
+             long requests or WebSockets."
         }
         Hazard::MassEjection => {
             "Retries after an error response and shorter timeouts were not tried. Your passive \

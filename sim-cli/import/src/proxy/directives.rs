@@ -99,18 +99,23 @@ pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Opti
         sections.flat_map(rows).flat_map(|row| row.directive.split([' ', '.'])).collect();
     // A name such as `log*` also matches the first letters of a secret that is alone on its line.
     let has_arguments = words.iter().skip(1).any(|word| !word.is_empty());
-    let is_known = |word: &str| {
-        let is_name = word.chars().all(|c| c.is_ascii_alphabetic() || "_-".contains(c));
-        let matches =
-            |name: &&str| rest(word, name) == Some("") && (has_arguments || !name.ends_with('*'));
-        is_name && names.iter().any(matches)
+    let known = |word: &str| -> Option<String> {
+        let mut matching = names.iter().filter(|name| rest(word, name) == Some(""));
+        if matching.clone().any(|name| !name.ends_with('*')) {
+            return word
+                .chars()
+                .all(|c| c.is_ascii_alphabetic() || "_-".contains(c))
+                .then(|| word.to_owned());
+        }
+        // Only the pattern is printed, because the rest of the word could be anything.
+        matching.next().filter(|_| has_arguments).map(|pattern| (*pattern).to_owned())
     };
     match *words {
-        [group, name, ..] if system == "haproxy" && GROUPS.contains(&group) && is_known(name) => {
-            Some(format!("{group} {name}"))
+        [group, name, ..] if system == "haproxy" && GROUPS.contains(&group) => {
+            Some(known(name).map_or_else(|| group.to_owned(), |name| format!("{group} {name}")))
         }
-        [name, ..] if is_known(name) => Some(name.to_owned()),
-        _ => None,
+        [name, ..] => known(name),
+        [] => None,
     }
 }
 
@@ -212,7 +217,7 @@ impl Directives {
                     }
                 }
                 let Some(effect) = self.effect(key, form, given) else {
-                    open.add(*line, format!("`{text:.80}` has no value for {key}: set it"));
+                    open.add(*line, format!("`{}` has no value for {key}: set it", row.directive));
                     continue;
                 };
                 let source = is_given.then(|| directive.clone());

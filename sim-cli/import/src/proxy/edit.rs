@@ -12,6 +12,10 @@ use crate::usable_name;
 /// Of NGINX: an `upstream` has one of them.
 const METHODS: [&str; 5] = ["least_conn", "random", "hash", "ip_hash", "least_time"];
 
+/// Envoy's list of the requests that may be retried. It is replaced as a whole: a leftover item or
+/// `invert_match` would allow POST requests.
+const RETRY_GUARD: &str = "retriable_request_headers";
+
 /// A configuration, and the fleet in it that a scenario is about.
 #[derive(Clone, Debug)]
 pub struct Configured {
@@ -345,7 +349,12 @@ fn merged(old: Node<'_>, new: Node<'_>) -> String {
     }
     let kept = old.entries("").map(|(key, value)| {
         let replacement = new.entries("").find(|(other, _)| is_same(other, key));
-        (key, replacement.map_or_else(|| value.flow(&[]), |(_, new)| merged(value, new)))
+        let text = match replacement {
+            Some((_, new)) if is_same(key, RETRY_GUARD) => new.flow(&[]),
+            Some((_, new)) => merged(value, new),
+            None => value.flow(&[]),
+        };
+        (key, text)
     });
     let added = new.entries("").filter(|(key, _)| old.entries("").all(|own| !is_same(own.0, key)));
     yaml::table(kept.chain(added.map(|(key, value)| (key, value.flow(&[])))))

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sim_core::base::text::{counted, listed};
-use sim_core::config::{FOR_ALL, OF_BALANCERS, Preset, Setting, System, Variant};
+use sim_core::config::{FOR_ALL, KeptSetting, OF_BALANCERS, Preset, Setting, System, Variant};
 use sim_core::document::tables::{at, lay, set, take};
 use toml::{Table, Value};
 
 use super::directives::{Directives, Effect, apply};
+use super::keep::{Reliance, reliances};
 use super::notes::Notes;
 use super::{Fleet, Server};
 use crate::{
@@ -142,6 +143,14 @@ impl Fleet {
         if let Some(reason) = self.not_http {
             settings.insert("protocol".to_owned(), "other".into());
             open.push(format!("line {line}: {}", reason.warning()));
+        }
+        let mut keep = BTreeSet::new();
+        for Reliance { line, settings, reason } in reliances(self) {
+            keep.extend(settings.iter().map(|setting| KeptSetting::WORDS[*setting as usize]));
+            open.push(format!("line {line}: {reason}"));
+        }
+        if !keep.is_empty() {
+            settings.insert("keep".to_owned(), Vec::from_iter(keep).into());
         }
         let mut holding = of_servers(&servers, &of_fleet);
         settings.insert("servers".to_owned(), groups(&servers, &holding).into());

@@ -239,7 +239,7 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
     let servers = zones.into_iter().map(server).collect();
     let [kind, name] = ["kind", "metadata.name"].map(|key| workload.text_of(key).to_owned());
     let line = workload.line();
-    let is_http = main.is_some_and(serves_http) || objects().any(|(node, _)| routes_http(*node));
+    let is_http = speaks_http(workload, &objects().map(|(node, _)| *node).collect::<Vec<_>>());
     let not_http = (!is_http).then_some(NotHttp::NoEvidence);
     let mut fleet =
         Fleet { system, kind, name, line, directives, beside, servers, not_http, front: None };
@@ -257,26 +257,29 @@ fn is_http_port(port: Node<'_>) -> bool {
     matches!(declared.split('-').next(), Some("http" | "http2" | "https"))
 }
 
-/// Whether a container has an HTTP port or an HTTP readiness probe.
-fn serves_http(container: Node<'_>) -> bool {
-    container.get("readiness_probe.http_get").is_some()
-        || container.items("ports").any(is_http_port)
-}
-
-/// Whether an object sends HTTP requests to the pods that it refers to.
-fn routes_http(object: Node<'_>) -> bool {
-    match object.text_of("kind") {
-        "Ingress" => {
-            let mut annotations = object.entries("metadata.annotations");
-            annotations.all(|(key, value)| {
-                !key.ends_with("/backend-protocol") || value.text().starts_with("HTTP")
-            })
-        }
-        "HTTPRoute" => true,
+/// Whether the pods of `workload` are known to serve HTTP. `objects` are those that refer to them.
+///
+/// Only the first container and the first port count: later ones are often a metrics exporter.
+fn speaks_http(workload: Node<'_>, objects: &[Node<'_>]) -> bool {
+    let uses_other_protocol = |object: &Node<'_>| {
+        let mut annotations = object.entries("metadata.annotations");
+        annotations.any(|(key, value)| {
+            key.ends_with("/backend-protocol") && !value.text().starts_with("HTTP")
+        })
+    };
+    let routes_http = |object: &Node<'_>| match object.text_of("kind") {
+        "Ingress" | "HTTPRoute" => true,
         "VirtualService" => object.get("spec.http").is_some(),
-        "Service" => object.items("spec.ports").any(is_http_port),
+        "Service" => object.items("spec.ports").next().is_some_and(is_http_port),
         _ => false,
-    }
+    };
+    let serves_http = |container: Node<'_>| {
+        container.get("readiness_probe.http_get").is_some()
+            || container.items("ports").next().is_some_and(is_http_port)
+    };
+    let first_container = workload.items("spec.template.spec.containers").next();
+    !objects.iter().any(uses_other_protocol)
+        && (objects.iter().any(routes_http) || first_container.is_some_and(serves_http))
 }
 
 /// What probes and hooks mean: a pod serves on as long as its `preStop` hook sleeps, and only probes over HTTP wait like requests.

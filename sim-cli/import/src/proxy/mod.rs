@@ -10,6 +10,7 @@ mod envoy;
 mod kubernetes;
 pub mod traefik;
 mod directives; // what they mean
+mod keep; // what a recommendation must not change
 mod notes; // what people are told of them
 mod fleet; // a fleet as a scenario
 mod chain; // proxies in front of it
@@ -107,10 +108,15 @@ pub fn is_manifest(text: &str) -> bool {
     text.contains("apiVersion") && haproxy::fleets(text).is_none()
 }
 
-/// Of `http://web:80/a`: `web:80`.
+/// The host and port of a URL, without credentials: `web:80` for `http://user:password@web:80/a?b`.
 fn host(address: &str) -> &str {
     let host = address.split_once("://").map_or(address, |(_, host)| host);
-    host.split('/').next().unwrap_or(host)
+    let authority = host.split(['/', '?']).next().unwrap_or(host);
+    // HAProxy's `unix@path` and `ipv4@address` have no scheme and no credentials.
+    authority
+        .rsplit_once('@')
+        .filter(|_| address.contains("://"))
+        .map_or(authority, |(_, host)| host)
 }
 
 /// What a directive says behind those words; `None` if it begins with others. Case, `_` and `-` do not count, and a

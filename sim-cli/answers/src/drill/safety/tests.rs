@@ -87,6 +87,7 @@ fn http_directives_are_only_for_http_backends() {
             istio("ports: [{name: http}]"),
             istio("readinessProbe: {tcpSocket: {port: 1}}"),
         ),
+        ("httpGet", istio("ports: [{name: http}]"), istio("ports: [{name: sql}, {name: http}]")),
     ];
     for (directive, http, other) in cases {
         assert!(!containing(&allowed(&http), directive).is_empty(), "{directive}:\n{http}");
@@ -170,6 +171,43 @@ fn retries_after_a_response_have_a_guard_and_a_cap() {
     assert!(hazards(&without_guard).contains(&Hazard::UnguardedRetries));
 }
 
+#[test]
+fn settings_that_the_file_relies_on_are_not_changed() {
+    let unchecked = |directives: &str| haproxy(directives).replace(" check", "");
+    let nginx_location = |directive: &str| {
+        nginx("http", &format!("location / {{\nproxy_pass http://app;\n{directive}\n}}"))
+    };
+    let observe = "mode http\ndefault-server observe layer7 on-error sudden-death";
+    let plain_nginx = nginx_location("");
+    let with_backup = plain_nginx.replace("2:80;", "2:80 backup;");
+    let cases = [
+        ("balance", haproxy("balance static-rr"), haproxy("balance source"), Hazard::KeptSetting),
+        ("lb_policy", caddy("lb_policy random"), caddy("lb_policy first"), Hazard::KeptSetting),
+        ("check", unchecked(""), unchecked("option httpchk GET /up"), Hazard::KeptSetting),
+        ("check", unchecked(""), unchecked("default-server track a/b"), Hazard::KeptSetting),
+        ("check", unchecked("mode http"), unchecked(observe), Hazard::KeptSetting),
+        ("retry-on", haproxy("mode http"), haproxy(observe), Hazard::KeptSetting),
+        (
+            "proxy_read_timeout",
+            nginx_location("proxy_next_upstream timeout;"),
+            nginx_location("proxy_next_upstream timeout non_idempotent;"),
+            Hazard::KeptSetting,
+        ),
+        (
+            "proxy_read_timeout",
+            nginx_location("proxy_read_timeout 60s;"),
+            nginx_location("proxy_read_timeout 61s;"),
+            Hazard::DeliberateTimeout,
+        ),
+        ("max_fails=0", plain_nginx, with_backup, Hazard::NoFailover),
+    ];
+    for (directive, free, relying, hazard) in cases {
+        assert!(!containing(&allowed(&free), directive).is_empty(), "{directive}:\n{free}");
+        assert!(containing(&allowed(&relying), directive).is_empty(), "{directive}:\n{relying}");
+        assert!(hazards(&relying).contains(&hazard), "{relying}");
+    }
+}
+
 /// Assesses `change` for a fleet whose load balancers have the settings `current`.
 fn assessed(current: &str, change: &str, guard: Option<&str>) -> Result<Vec<Risk>, Hazard> {
     let fleet = format!(
@@ -193,6 +231,9 @@ fn only_retries_of_requests_that_reached_a_server_need_a_guard() {
     let current = retries("lost");
     assert_eq!(assessed(&current, "workload.retries.max = 3", None), Err(Hazard::UnguardedRetries));
     assert_eq!(assessed(&current, "workload.retries.max = 2", None), Ok(Vec::new()));
+    let after_timeouts = "workload.retries = { max = 1, attempt_timeout = '9s' }";
+    let shorter = "workload.retries.attempt_timeout = '5s'";
+    assert_eq!(assessed(after_timeouts, shorter, None), Err(Hazard::UnguardedRetries));
 }
 
 #[test]

@@ -1,0 +1,95 @@
+//! Finds the settings that a recommendation must not change.
+//!
+//! A configuration can rely on behavior that lbsim does not simulate, such as client affinity or a
+//! health check that is switched off. The failure tests cannot show the harm of changing it, so
+//! the import lists the setting under the scenario key `keep`.
+
+use sim_core::config::KeptSetting;
+
+use super::{Directive, Fleet, rest};
+
+/// A directive that protects some settings from recommendations.
+pub struct Reliance {
+    /// The line of the directive, counted from 1.
+    pub line: usize,
+    pub settings: &'static [KeptSetting],
+    /// Completes the warning: what the file does, and what is therefore not recommended.
+    pub reason: &'static str,
+}
+
+/// For each proxy, the directive that selects the algorithm and the algorithms that treat all
+/// requests and servers alike. Any other one provides affinity or a failover order.
+const INTERCHANGEABLE: [(&str, &str, &[&str]); 5] = [
+    ("haproxy", "balance", &["roundrobin", "static-rr", "leastconn", "random"]),
+    ("nginx", "hash", &[]),
+    ("envoy", "cluster.lb_policy", &["ROUND_ROBIN", "LEAST_REQUEST", "RANDOM"]),
+    ("traefik", "service.load_balancer.strategy", &["wrr", "p2c"]),
+    ("caddy", "lb_policy", &["round_robin", "least_conn", "random", "random_choose"]),
+];
+
+/// Returns every reason to keep a setting of `fleet`.
+pub fn reliances(fleet: &Fleet) -> Vec<Reliance> {
+    let rules = [selection_order, passive_checks, dormant_checks, non_idempotent_retries];
+    rules.into_iter().filter_map(|rule| rule(fleet)).collect()
+}
+
+/// The last directive with this name, which is the one that counts, and its arguments.
+fn last<'d>(directives: &'d [Directive], name: &str) -> Option<(usize, &'d str)> {
+    directives.iter().rev().find_map(|Directive { line, text }| Some((*line, rest(text, name)?)))
+}
+
+fn selection_order(fleet: &Fleet) -> Option<Reliance> {
+    let (_, name, algorithms) = INTERCHANGEABLE.iter().find(|row| row.0 == fleet.system)?;
+    let (line, algorithm) = last(&fleet.directives, name)?;
+    algorithms.iter().all(|known| rest(algorithm, known).is_none()).then_some(Reliance {
+        line,
+        settings: &[KeptSetting::Policy],
+        reason: "this algorithm may provide affinity or a failover order, so no other one is \
+                 recommended",
+    })
+}
+
+/// HAProxy's `observe` counts error responses against a server, whatever `on-error` says.
+fn passive_checks(fleet: &Fleet) -> Option<Reliance> {
+    let mut servers = fleet.servers.iter();
+    let (line, _) = servers.find_map(|server| last(&server.directives, "server observe"))?;
+    Some(Reliance {
+        line,
+        settings: &[KeptSetting::HealthChecks, KeptSetting::Retries],
+        reason: "with `observe` and `check`, one client that calls a failing URL can mark every \
+                 server down. More checks or retries would make that easier, so none are recommended",
+    })
+}
+
+/// In HAProxy, `check` on a server switches on whatever check the backend or its `defaults` define.
+fn dormant_checks(fleet: &Fleet) -> Option<Reliance> {
+    let is_check_option = |directive: &&Directive| {
+        let option = rest(&directive.text, "option").and_then(|words| words.split(' ').next());
+        option.is_some_and(|name| name.ends_with("chk") || name.ends_with("-check"))
+    };
+    let mut servers = fleet.servers.iter();
+    let unchecked = servers.find(|server| last(&server.directives, "server check").is_none())?;
+    let tracked = last(&unchecked.directives, "server track").map(|(line, _)| line);
+    let line =
+        tracked.or(fleet.directives.iter().find(is_check_option).map(|option| option.line))?;
+    Some(Reliance {
+        line,
+        settings: &[KeptSetting::HealthChecks],
+        reason: "a server without `check` does not run this health check. It may fail on every \
+                 server, so switching checks on is not recommended",
+    })
+}
+
+/// NGINX can be told to retry POST requests. A shorter timeout would then run them again.
+fn non_idempotent_retries(fleet: &Fleet) -> Option<Reliance> {
+    let allows = |Directive { text, .. }: &&Directive| {
+        text.split(' ').any(|word| word == "non_idempotent")
+            || rest(text, "retry_non_idempotent") == Some("true")
+    };
+    Some(Reliance {
+        line: fleet.directives.iter().find(allows)?.line,
+        settings: &[KeptSetting::Retries, KeptSetting::AttemptTimeout],
+        reason: "POST requests are retried and can run twice, so neither more retries nor a \
+                 shorter timeout is recommended",
+    })
+}
