@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use sim_core::base::arrange::Arrange;
 use sim_core::base::time::{Nanos, seconds};
 use sim_core::config::{Arrivals, Scenario, TraceConfig};
 use sim_core::engine::simulation::{Options, RunError, Simulation};
@@ -150,7 +149,7 @@ impl Executor {
         make: impl Fn(Job, usize) -> Result<Option<T>, E> + Sync,
         mut take: impl FnMut(Job, T) -> Result<(), E>,
     ) -> Result<bool, E> {
-        jobs.arrange_by_key(|job| (job.cost_ns, Reverse((job.subject, job.replication))));
+        jobs.sort_by_key(|job| (job.cost_ns, Reverse((job.subject, job.replication))));
         let smallest = jobs.iter().map(|job| job.bytes).min().unwrap_or(0).max(1);
         let fitting = usize::try_from(self.memory_bytes / smallest).unwrap_or(usize::MAX);
         let workers = self.threads.min(jobs.len()).min(fitting).max(1);

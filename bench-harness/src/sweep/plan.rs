@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sim_core::base::arrange::Arrange;
 use sim_core::config::{
     Arrivals, ConfigError, CustomPolicy, Fault, FaultKind, Retries, Scenario, Source, TraceConfig,
     sort_by_place,
@@ -410,7 +409,7 @@ impl<'c> Draft<'c> {
     /// Puts the longest runs first, so that shards take about equally long.
     fn sort_subjects(&mut self) {
         let mut order: Vec<u32> = (0..self.subjects.len() as u32).collect();
-        order.arrange_by_key(|number| Reverse(self.subjects[*number as usize].job.cost_ns));
+        order.sort_by_key(|number| Reverse(self.subjects[*number as usize].job.cost_ns));
         self.subjects = order.iter().map(|n| self.subjects[*n as usize].clone()).collect();
         let mut places = vec![0; order.len()];
         for (place, number) in (0..).zip(&order) {

@@ -14,7 +14,6 @@ pub mod tournament; // the least of many keys
 pub mod ties; // a random one of those with the least key
 pub mod queues; // the one that has had it for longest
 pub mod timing_wheel;
-pub mod arrange; // sorts where speed does not matter
 pub mod event_order; // sorts the events of a tick
 pub mod latency_table; // compact histogram
 pub mod statistics; // intervals, rankings, the number of replications

@@ -9,7 +9,6 @@ use std::ops::Range;
 
 use self::ReportChange::{Delay, Inconsistent, Lie, Loss};
 use super::{FaultKind, Inconsistency, Scenario, Side, Slowdown, Targets, all_faults};
-use crate::base::arrange::Arrange;
 use crate::base::time::Nanos;
 use crate::base::time_grid::Ticks;
 
@@ -187,7 +186,7 @@ fn in_turn(scenario: &Scenario, hit: &[Range<u32>]) -> Vec<u32> {
         Some(*turn)
     };
     let mut servers: Vec<u32> = hit.iter().cloned().flatten().collect();
-    servers.arrange_by_key(|server| turn(*server));
+    servers.sort_by_cached_key(|server| turn(*server));
     servers
 }
 
@@ -322,9 +321,9 @@ impl Plan {
                 }
             }
         }
-        plan.links.arrange_by_key(|cut| (cut.quantum, cut.begins));
-        plan.goodbyes.arrange_by(Ord::cmp);
-        plan.reconnects.arrange_by(Ord::cmp);
+        plan.links.sort_by_key(|cut| (cut.quantum, cut.begins));
+        plan.goodbyes.sort_unstable();
+        plan.reconnects.sort_unstable();
         Self {
             servers: in_order(servers),
             reports: in_order(reports),
@@ -380,7 +379,7 @@ impl Plan {
 type Draft<C> = (bool, Planned<C>);
 
 fn in_order<C>(mut drafts: Vec<Draft<C>>) -> Vec<Planned<C>> {
-    drafts.arrange_by_key(|(begins, planned)| (planned.quantum, *begins));
+    drafts.sort_by_key(|(begins, planned)| (planned.quantum, *begins));
     drafts.into_iter().map(|(_, planned)| planned).collect()
 }
 

@@ -3,7 +3,6 @@
 use std::sync::LazyLock;
 
 use super::Scenario;
-use crate::base::arrange::Arrange;
 use crate::document::error::ConfigError;
 use crate::document::prelude::*;
 use crate::document::reader::UNKNOWN_KEY;
@@ -28,7 +27,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         (place, key)
     });
     let mut placed: Vec<_> = placed.collect();
-    placed.arrange_by_key(|(place, _)| *place);
+    placed.sort_by_key(|(place, _)| *place);
     let mut keys: Vec<Key> = placed.into_iter().map(|(_, key)| key).collect();
     for description in UNDECLARED.iter() {
         let is_next = |key: &Key| description.before.as_deref() == Some(key.path);

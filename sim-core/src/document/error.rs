@@ -1,7 +1,5 @@
 //! An error of a scenario: what is wrong, where, and what to write instead.
 
-use crate::base::arrange::Arrange;
-
 use std::fmt;
 use std::ops::Range;
 
@@ -68,7 +66,7 @@ impl ConfigError {
 
 /// The scenario file first, then the sweep file, then overrides.
 pub fn sort_by_place(errors: &mut [ConfigError]) {
-    errors.arrange_by_key(|error| {
+    errors.sort_by_key(|error| {
         let layer = match error.origin {
             Origin::File => 0,
             Origin::Overlay => 1,

@@ -10,7 +10,6 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, Origin};
-use crate::base::arrange::Arrange;
 
 /// Which text a place is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,7 +198,7 @@ fn entries(table: &DeTable<'_>, text: Text, offset: usize, depth: usize) -> Vec<
             node: node(value, text, offset, depth),
         })
         .collect();
-    entries.arrange_by_key(|entry| entry.key_place.span.start);
+    entries.sort_by_key(|entry| entry.key_place.span.start);
     entries
 }
 

@@ -7,7 +7,6 @@ use bevy_ecs::prelude::*;
 
 use super::event_loop::EventLoop;
 use super::resources::{ActualState, Clock, Links, Recorders, Workers};
-use crate::base::arrange::Arrange;
 use crate::base::time::Nanos;
 use crate::config::fault_schedule::NodeChange;
 use crate::config::setup::Setup;
@@ -53,7 +52,7 @@ pub fn add_node(
 fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
     let mut suspicions: Vec<(u32, Nanos)> =
         nodes.iter().flat_map(|node| &node.suspicions).copied().collect();
-    suspicions.arrange_by(Ord::cmp);
+    suspicions.sort_unstable();
     let changes = &setup.plan.nodes;
     let mut first_ns = Vec::new();
     for (place, crash) in changes.iter().enumerate() {
@@ -130,7 +129,7 @@ pub(super) fn requests_in_transit<'a>(
         }
         all.extend(workers.iter().flat_map(|worker| worker.outbox.pending()).map(name));
         all.extend(event_loop.iter().flat_map(|events| &events.sent).map(|(_, sent)| name(sent)));
-        all.arrange_by(Ord::cmp);
+        all.sort_unstable();
     }
     all
 }

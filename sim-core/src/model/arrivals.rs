@@ -15,7 +15,6 @@ use std::sync::Arc;
 use super::key_parts::RecordedPrompt;
 use super::split::Split;
 use super::trace::TraceConfig;
-use crate::base::arrange::Arrange;
 use crate::base::ids::NodeId;
 use crate::base::rng::{Purpose, Rng, Stream, stream};
 use crate::base::time::{Nanos, SECOND, rounded, seconds, show};
@@ -158,7 +157,7 @@ impl ArrivalProcess {
         if moments.is_empty() {
             return self;
         }
-        moments.arrange_by(Ord::cmp);
+        moments.sort_unstable();
         let next_ns = self.next_ns();
         Self(Process::With(Box::new((self, next_ns)), moments.into()))
     }

@@ -2,7 +2,6 @@
 
 use bevy_ecs::prelude::Resource;
 
-use crate::base::arrange::Arrange;
 use crate::base::ids::ServerId;
 use crate::config::fault_schedule::{Change, End};
 use crate::config::setup::Setup;
@@ -69,7 +68,7 @@ impl ActualState {
 
     /// Servers that crashed of overload (false) or came back (true) since the last boundary, each in order of time.
     pub fn break_down(&mut self, mut changes: Vec<(ServerId, bool)>, quantum: u64) {
-        changes.arrange_by_key(|&(server, _)| server);
+        changes.sort_by_key(|&(server, _)| server);
         for (server, up) in changes {
             self.servers[server.index()].restarts = !up;
             self.review(server, quantum);

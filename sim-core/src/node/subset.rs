@@ -12,7 +12,6 @@
 //!   which random draws respect; policies that scan all servers use them fully.
 
 use super::sample;
-use crate::base::arrange::Arrange;
 use crate::base::ids::NodeId;
 use crate::base::rng::{Purpose, Rng, Stream};
 use crate::config::SubsetConfig;
@@ -42,7 +41,7 @@ impl Subset {
 
     pub fn pick(&mut self, setup: &Setup, mut listed: Vec<u32>) -> Pool {
         let mut sort = |hasher: &Hasher| {
-            listed.arrange_by_key(|&server| (hasher.server(server, 0), server));
+            listed.sort_by_cached_key(|&server| (hasher.server(server, 0), server));
         };
         match self.config {
             SubsetConfig::Random { size } => {

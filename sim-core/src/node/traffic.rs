@@ -6,7 +6,6 @@ use bevy_ecs::prelude::Component;
 
 use super::clients::Clients;
 use super::sessions::OpenSessions;
-use crate::base::arrange::Arrange;
 use crate::base::ids::NodeId;
 use crate::base::rng::{Purpose, Rng, Stream};
 use crate::base::time::Nanos;
@@ -122,7 +121,7 @@ impl Traffic {
     fn merge_handed(&mut self, from: usize, out: &mut Vec<Arrival>) {
         let Self { node, handed, .. } = self;
         handed.extend(out.drain(from..).map(|arrival| (*node, arrival)));
-        handed.arrange_by_key(|&(origin, arrival)| (arrival.at_ns, origin));
+        handed.sort_by_key(|&(origin, arrival)| (arrival.at_ns, origin));
         out.extend(handed.drain(..).map(|(_, arrival)| arrival));
     }
 

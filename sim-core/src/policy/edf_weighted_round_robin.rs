@@ -14,7 +14,6 @@
 
 use super::prelude::*;
 use super::weights::{Weights, WeightsConfig};
-use crate::base::arrange::Arrange;
 use crate::base::rng::mix;
 use crate::base::tournament::Tournament;
 
@@ -187,7 +186,7 @@ impl Heap {
     fn new(weights: &[f64], seed: u32) -> Self {
         let mut order: Vec<u32> = (0..weights.len() as u32).collect();
         if seed > 0 {
-            order.arrange_by_key(|&server| mix(u64::from(seed) << 32 | u64::from(server)));
+            order.sort_by_cached_key(|&server| mix(u64::from(seed) << 32 | u64::from(server)));
         }
         let mut heap = Self::default();
         for server in order {

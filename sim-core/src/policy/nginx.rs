@@ -22,7 +22,6 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::prelude::*;
 use super::ranking::Watch;
-use crate::base::arrange::Arrange;
 use crate::base::tournament::{number, ordered};
 use crate::model::failure::FailureKind;
 
@@ -98,7 +97,7 @@ impl Queue {
         let mut entries = std::mem::take(&mut self.order).into_vec();
         entries.retain(|entry| is_current(entry, place, all));
         // Servers that left and came back with the same rank have several.
-        entries.arrange_by(Ord::cmp);
+        entries.sort_unstable();
         entries.dedup();
         self.order = entries.into();
     }

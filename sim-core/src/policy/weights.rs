@@ -12,7 +12,6 @@
 
 use super::members::Members;
 use super::prelude::*;
-use crate::base::arrange::Arrange;
 use crate::messages::load_signal::Counters;
 
 settings! {
@@ -155,7 +154,7 @@ impl Weights {
         let Self { members, by_id, .. } = self;
         let all = members.iter().map(|server| by_id[server as usize]);
         let mut known: Vec<f64> = all.filter(|&weight| weight > 0.0).collect();
-        known.arrange_by(f64::total_cmp);
+        known.sort_by(f64::total_cmp);
         let median = known.get(known.len() / 2).copied().unwrap_or(1.0);
         for server in members.iter() {
             let weight = &mut by_id[server as usize];

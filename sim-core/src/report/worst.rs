@@ -9,7 +9,6 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use super::columns::window_bins;
-use crate::base::arrange::Arrange;
 use crate::base::time::Nanos;
 use crate::config::{Arrivals, Scenario};
 use crate::model::result::{Bin, Counts, Outcome, RunResult};
@@ -72,7 +71,7 @@ impl Part {
 /// The value of the best tenth.
 fn usual(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
-    values.arrange_by(f64::total_cmp);
+    values.sort_by(f64::total_cmp);
     values.get(values.len() / 10).copied().unwrap_or_default()
 }
 

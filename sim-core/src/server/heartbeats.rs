@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use bevy_ecs::prelude::Component;
 
 use super::false_reports::{Misreport, Misreports};
-use crate::base::arrange::Arrange;
 use crate::base::ids::ServerId;
 use crate::base::rng::{Purpose, RngExt, Stream};
 use crate::base::server_columns::Places;
@@ -81,7 +80,7 @@ pub fn places(setup: &Setup) -> Places {
         quantum_after(setup, first_due_ns(setup, &mut stream), 0)
     };
     let mut servers: Vec<u32> = (0..setup.servers).collect();
-    servers.arrange_by_key(|&server| first_quantum(server));
+    servers.sort_by_cached_key(|&server| first_quantum(server));
     Places::in_order(&servers)
 }
 

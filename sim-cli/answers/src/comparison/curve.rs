@@ -1,6 +1,5 @@
 //! Amounts are no competitors: of more load, or of fewer servers, the question is how far it goes.
 
-use sim_core::base::arrange::Arrange;
 use sim_core::config::keys::KEYS;
 use sim_core::report::stability::Verdict;
 
@@ -49,7 +48,7 @@ impl Setting<'_> {
         let amount = self.amount?;
         let number = |step| Alternative::number(step).map(|number| (number, step));
         let mut steps: Vec<_> = self.alternatives.iter().map(number).collect::<Option<_>>()?;
-        steps.arrange_by(|(a, _), (b, _)| a.total_cmp(b));
+        steps.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         if amount == Amount::Servers {
             steps.reverse();
         }

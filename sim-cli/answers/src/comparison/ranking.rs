@@ -2,7 +2,6 @@
 
 use bench_harness::sweep::plan;
 use serde_json::{Map, Value, json};
-use sim_core::base::arrange::Arrange;
 use sim_core::base::statistics::ranking::{Direction, Finding, Ranking, Rival};
 use sim_core::base::statistics::{Interval, PairedDifference};
 use sim_core::document::{RawRate, parse_rate};
@@ -189,7 +188,7 @@ impl Setting<'_> {
     /// The best one first, those without a rank last: first those that pay nothing.
     pub fn ranked(&self) -> Vec<&Alternative<'_>> {
         let mut ranked: Vec<_> = self.alternatives.iter().collect();
-        ranked.arrange_by_key(|alternative| (alternative.rank, !alternative.costs.is_empty()));
+        ranked.sort_by_key(|alternative| (alternative.rank, !alternative.costs.is_empty()));
         ranked
     }
 

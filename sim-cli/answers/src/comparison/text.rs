@@ -3,7 +3,6 @@
 use std::cmp::{Ordering, Reverse};
 use std::fmt::Write;
 
-use sim_core::base::arrange::Arrange;
 use sim_core::base::statistics::Interval;
 use sim_core::base::text::{LISTED_MOST, unique};
 use sim_core::report::stability::Verdict;
@@ -371,7 +370,7 @@ fn tally(axis: &str, settings: &[Setting<'_>]) -> String {
     let names = unique(leaders.iter().map(|leader| leader.name.as_str())).into_iter();
     let count = |name| (name, leaders.iter().filter(|leader| leader.name == name).count());
     let mut counts: Vec<(&str, usize)> = names.map(count).collect();
-    counts.arrange_by_key(|(_, count)| Reverse(*count));
+    counts.sort_by_key(|(_, count)| Reverse(*count));
     let total = settings.len();
     let text = |(rank, equal): (usize, &[(&str, usize)])| {
         let names: Vec<String> = equal.iter().map(|(name, _)| (*name).to_owned()).collect();

@@ -3,7 +3,6 @@
 //! Each accident needs some number of servers, and the fleet needs the highest. So the accident with the longest p99 sets a number,
 //! those that it does not survive raise it, and then other seeds get their turn.
 
-use sim_core::base::arrange::Arrange;
 use sim_core::config::{Accident, Scenario};
 use sim_core::report::Point;
 
@@ -193,7 +192,7 @@ impl Sizing<'_> {
                 let harm = |point| objective.harm(point);
                 point.as_ref().map_or(1.0, harm) - harm(&row.points[self.policy])
             };
-            suspects.arrange_by(|a, b| harm(b).total_cmp(&harm(a)));
+            suspects.sort_by(|a, b| harm(b).total_cmp(&harm(a)));
             let before = place;
             for (row, _) in suspects {
                 if let Some((refuted, point)) = self.highest_refuted(row, place, 0, seed)? {

@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::iter::successors;
 
-use sim_core::base::arrange::Arrange;
 use sim_core::base::time::SECOND;
 use sim_core::config::Accident;
 use sim_core::report::Point;
@@ -104,7 +103,7 @@ fn by_total(a: &Tried, b: &Tried) -> Ordering {
 
 /// The changes that leave the least harm. `bounds`: in some of the accidents; who does more there is not tried in the others.
 fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, Failure> {
-    bounds.arrange_by(by_total);
+    bounds.sort_by(by_total);
     let (mut bounds, mut found) = (bounds.into_iter(), Vec::<Tried>::new());
     loop {
         let most = found.get(CHECKED - 1).map_or(f64::INFINITY, Tried::total);
@@ -115,7 +114,7 @@ fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, Fail
             return Ok(found);
         }
         found.extend(tried(next)?);
-        found.arrange_by(by_total);
+        found.sort_by(by_total);
         found.truncate(CHECKED);
     }
 }
@@ -243,7 +242,7 @@ impl Search<'_> {
             pairs.flat_map(|(at, one)| found[..at].iter().filter_map(|two| two.and(one, now)));
         let mut pairs: Vec<Tried> =
             pairs.filter(|pair| !is_solved && pair.total() < enough).collect();
-        pairs.arrange_by(by_total);
+        pairs.sort_by(by_total);
         let has_fleets = !self.fleet.scenario.behind.is_empty();
         let all = if has_fleets && !is_solved { in_all_fleets(&found, now) } else { None };
         let pairs = all.into_iter().chain(pairs).take(PAIRS).map(|pair| pair.change).collect();
@@ -253,11 +252,11 @@ impl Search<'_> {
         // Where nothing helps on the whole, what mends one accident is worth a line.
         let helps = found.iter().any(|tried| tried.helps(now, hurting));
         found.retain(|tried| tried.helps(now, hurting) || tried.eases(now));
-        found.arrange_by(by_total);
+        found.sort_by(by_total);
         let (mut found, lesser): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|tried| !helps || tried.helps(now, hurting));
         found.extend(pairs);
-        found.arrange_by(by_total);
+        found.sort_by(by_total);
         let changes = |some: &[Tried]| some.iter().map(|tried| tried.change.clone()).collect();
         Ok(found.chunks(CHECKED).chain(lesser.chunks(CHECKED)).map(changes).collect())
     }
@@ -338,7 +337,7 @@ impl Search<'_> {
             let helps = !help.cured.is_empty() || !help.eased.is_empty();
             helps && !(0..rows.len()).any(|row| regresses(mark(row, 0), mark(row, *policy)))
         });
-        help.arrange_by(|a, b| a.1.total_cmp(&b.1));
+        help.sort_by(|a, b| a.1.total_cmp(&b.1));
         for row in &mut drill.rows {
             let kept = std::iter::once(&0).chain(help.iter().map(|(policy, ..)| policy));
             row.points = kept.map(|policy| row.points[*policy].clone()).collect();

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use bench_harness::simulate::is_without_failures;
-use sim_core::base::arrange::Arrange;
 use sim_core::base::statistics::Interval;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Accident, Expectation, FaultKind, Scenario};
@@ -204,7 +203,7 @@ impl Objective {
             )
         };
         let mut numbers: Vec<usize> = (0..rows.len()).collect();
-        numbers.arrange_by_key(|row| Reverse(badness(&rows[*row].points[0])));
+        numbers.sort_by_cached_key(|row| Reverse(badness(&rows[*row].points[0])));
         numbers
     }
 

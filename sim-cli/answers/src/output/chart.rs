@@ -4,8 +4,6 @@ use std::fmt::Write;
 
 use hdrhistogram::Histogram;
 
-use sim_core::base::arrange::Arrange;
-
 use super::number;
 
 /// Width of the picture [characters].
@@ -76,7 +74,7 @@ pub fn shares(histogram: &Histogram<u64>, axis: &Axis, parts: usize) -> Vec<f64>
 pub fn highest<'s>(all: impl IntoIterator<Item = &'s Vec<f64>>) -> f64 {
     let highest = all.into_iter().map(|shares| shares.iter().copied().fold(0.0, f64::max));
     let mut highest: Vec<f64> = highest.filter(|share| *share > 0.0).collect();
-    highest.arrange_by(f64::total_cmp);
+    highest.sort_by(f64::total_cmp);
     highest[highest.len() - 1].min(2.0 * highest[(highest.len() - 1) / 2])
 }
 

@@ -14,7 +14,6 @@ use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::{StoreError, failed};
 use bench_harness::files::{begin, check_replaceable, write_whole};
 use bench_harness::folder::{points_csv, runs_csv};
-use sim_core::base::arrange::Arrange;
 use sim_core::base::text::unique;
 use sim_core::base::time::show;
 use sim_core::config::Scenario;
@@ -308,7 +307,7 @@ fn ordered<'c>(setting: &'c Setting<'_>) -> Ordered<'c> {
         _ => 1,
     };
     let mut ordered = ranked;
-    ordered.arrange_by_key(class);
+    ordered.sort_by_cached_key(class);
     ordered.into_iter().map(|other| (other, ["good", "other", "bad"][class(&other)])).collect()
 }
 
@@ -317,7 +316,7 @@ fn best_first<'c>(comparison: &'c Comparison<'_>) -> Vec<&'c str> {
     let ranked: Vec<_> = comparison.settings.iter().map(Setting::ranked).collect();
     let leaders: Vec<_> = comparison.settings.iter().flat_map(Setting::leaders).collect();
     let mut names = unique(ranked.iter().flatten().map(|other| other.name.as_str()));
-    names.arrange_by_key(|name| {
+    names.sort_by_cached_key(|name| {
         let ranks = ranked.iter().filter_map(|all| all.iter().position(|one| one.name == *name));
         let best = leaders.iter().filter(|leader| leader.name == *name).count();
         (Reverse(best), 1_000 * ranks.clone().sum::<usize>() / ranks.count())

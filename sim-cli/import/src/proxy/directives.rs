@@ -1,6 +1,5 @@
 //! What directives mean for a scenario, by `directives.txt`.
 
-use sim_core::base::arrange::Arrange;
 use sim_core::base::time::Nanos;
 use sim_core::document::tables::{at, set, take};
 use sim_core::document::units::{format_duration, parse_duration};
@@ -283,7 +282,7 @@ fn failures(given: &str) -> String {
 
 /// Lays effects over settings.
 pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
-    effects.arrange_by_key(|effect| effect.rank);
+    effects.sort_by_key(|effect| effect.rank);
     for Effect { rank, key, value, .. } in effects {
         if rank == Rank::Usual {
             take(settings, key);

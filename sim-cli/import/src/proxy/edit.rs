@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use sim_core::base::arrange::Arrange;
-
 use super::directives::known_name;
 use super::yaml::{self, Node};
 use super::{Fleet, chosen, read, rest};
@@ -101,7 +99,7 @@ impl Configured {
             });
         let mut all = edits.collect::<Option<Vec<_>>>()?.concat();
         all.retain(|edit| edit.lines.len() != 1 || edit.text != self.line(edit.lines.start));
-        all.arrange_by_key(|edit| (edit.lines.start, edit.lines.end));
+        all.sort_by_key(|edit| (edit.lines.start, edit.lines.end));
         let mut edits: Vec<Edit> = Vec::new();
         for edit in all {
             match edits.last_mut() {

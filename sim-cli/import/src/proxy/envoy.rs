@@ -1,7 +1,5 @@
 //! Envoy: clusters, wherever they are in a bootstrap file, a response of its control plane or a dump.
 
-use sim_core::base::arrange::Arrange;
-
 use super::yaml::{self, Node};
 use super::{Directive, Fleet, NotHttp, Server, rest};
 
@@ -28,9 +26,9 @@ fn of_clusters(documents: &[Node<'_>]) -> Vec<Fleet> {
         routes.extend(own.into_iter().map(|route| (route, host)));
     }
     // That for all other paths gets most requests, and comes first.
-    routes.arrange_by_key(|(route, _)| route.text_of("match.prefix") != "/");
+    routes.sort_by_cached_key(|(route, _)| route.text_of("match.prefix") != "/");
     let mut clusters = with(&OF_CLUSTERS);
-    clusters.arrange_by_key(|cluster| {
+    clusters.sort_by_cached_key(|cluster| {
         let mut routes = routes.iter().filter(|(route, _)| route.text_of("match.prefix") == "/");
         !routes.any(|(route, _)| leads_to(*route, cluster.text_of("name")))
     });

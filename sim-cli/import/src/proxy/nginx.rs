@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::base::arrange::Arrange;
-
 use super::statements::{Statement, statements};
 use super::{Directive, Fleet, NotHttp, Server, host};
 
@@ -196,7 +194,7 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
         upstream.inner.iter().partition(|statement| statement.words[0] == "server");
     let mut all = passing(file, &name);
     // That for all other paths gets most requests.
-    all.arrange_by_key(|(is_root, _)| !is_root);
+    all.sort_by_key(|(is_root, _)| !is_root);
     let mut all = all.into_iter().map(|(_, around)| around);
     let around = all.next().unwrap_or_default();
     let is_http = is_http(file, &name);

@@ -1,6 +1,5 @@
 //! What people are told of the directives of a file: none is left out in silence.
 
-use sim_core::base::arrange::Arrange;
 use sim_core::base::text::counted;
 
 use crate::Imported;
@@ -34,7 +33,7 @@ impl Lines {
     }
 
     fn in_order(mut self) -> Vec<(usize, String)> {
-        self.0.arrange_by(Ord::cmp);
+        self.0.sort_unstable();
         self.0
     }
 

@@ -1,7 +1,5 @@
 //! Statistics of several replications: confidence intervals, paired differences, imbalance.
 
-use crate::base::arrange::Arrange;
-
 pub mod target; // how many replications are enough
 pub mod ranking; // which alternative is best
 
@@ -123,7 +121,7 @@ fn central_probability(degrees: u32, theta: f64) -> f64 {
 /// all are 0.
 pub fn gini(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
-    sorted.arrange_by(f64::total_cmp);
+    sorted.sort_by(f64::total_cmp);
     let n = sorted.len() as f64;
     let total: f64 = sorted.iter().sum();
     // Sen's form: sum over ranks i = 1..n of (2 i - n - 1) x_i, over n sum x_i.

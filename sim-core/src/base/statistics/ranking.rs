@@ -10,7 +10,6 @@
 //! A candidate that pays for its values elsewhere is compared too, but is never the best.
 
 use super::{CONFIDENCE, PairedDifference, paired_difference, pairs};
-use crate::base::arrange::Arrange;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
@@ -86,7 +85,7 @@ pub fn ranking(better: Direction, resolution: f64, candidates: &[Candidate]) -> 
             (i, sum / values.len() as f64 * better.sign())
         })
         .collect();
-    order.arrange_by(|(_, a), (_, b)| a.total_cmp(b));
+    order.sort_by(|(_, a), (_, b)| a.total_cmp(b));
     let (best, best_mean) = order.remove(order.iter().position(|&(i, _)| candidates[i].may_lead)?);
     let others = order;
     let confidence = 1.0 - (1.0 - CONFIDENCE) / others.len().max(1) as f64;

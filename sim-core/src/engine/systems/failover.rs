@@ -4,7 +4,6 @@
 //! closed-loop clients come first, by client number.
 
 use super::prelude::*;
-use crate::base::arrange::Arrange;
 use crate::base::time::Nanos;
 use crate::model::result::Outcome;
 use crate::node::counters::KindCounters;
@@ -40,7 +39,7 @@ pub fn failover(
         stranded.extend(arrivals.drain(..).map(|arrival| (node, arrival)));
     }
     // The sort is stable, so simultaneous arrivals of one node keep their order.
-    stranded.arrange_by_key(|&(node, arrival)| (arrival.at_ns, node));
+    stranded.sort_by_key(|&(node, arrival)| (arrival.at_ns, node));
 
     for (node, arrival) in stranded {
         let Arrival { at_ns, demand, key, session } = arrival;

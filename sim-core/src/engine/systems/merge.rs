@@ -7,7 +7,6 @@
 use std::iter;
 
 use super::prelude::*;
-use crate::base::arrange::Arrange;
 use crate::base::ids::ServerId;
 use crate::messages::{Report, to_node};
 use crate::node::name_service;
@@ -66,7 +65,7 @@ pub fn merge_heartbeats(
         if copies_broadcasts {
             inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
             inbox.retain(|report| !links.cut_to_node(report.server, id));
-            inbox.arrange_by_key(Report::order);
+            inbox.sort_by_key(Report::order);
         }
         let broadcasts = if copies_broadcasts { &[] } else { shards };
         let broadcasts = broadcasts.iter().map(|shard| &shard.to_all.due);

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::arrange::Arrange;
 use crate::base::ids::ServerId;
 use crate::base::rng::{RngExt, Stream};
 use crate::base::time::Nanos;
@@ -231,7 +230,7 @@ impl Ejections {
             // At the limit too.
             let floor = (1.0 - rule.share).next_up();
             outliers.extend(below(rates(rule.min_requests, rule.min_hosts), floor));
-            outliers.arrange_by(Ord::cmp);
+            outliers.sort_unstable();
             outliers.dedup();
         }
         outliers

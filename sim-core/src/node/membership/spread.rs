@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use super::message::Claim;
-use crate::base::arrange::Arrange;
 
 #[derive(Clone, Debug, Default)]
 pub struct Spread {
@@ -32,7 +31,7 @@ impl Spread {
 
     /// Appends the next `most` claims to `out`; drops those sent `limit` times.
     pub fn take(&mut self, most: usize, limit: u32, out: &mut Vec<Claim>) {
-        self.pending.arrange_by_key(|pending| (pending.sent, Reverse(pending.number)));
+        self.pending.sort_by_key(|pending| (pending.sent, Reverse(pending.number)));
         for pending in self.pending.iter_mut().take(most) {
             out.push(pending.claim);
             pending.sent += 1;

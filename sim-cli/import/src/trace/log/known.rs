@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use sim_core::base::arrange::Arrange;
 use sim_core::base::time::{MICROSECOND, Nanos, SECOND};
 use sim_core::document::tables::built_in;
 use sim_core::model::trace::Stamp;
@@ -80,7 +79,7 @@ pub fn requests<'a>(lines: &[&'a str]) -> Vec<Vec<&'a str>> {
 pub fn columns(mut lines: Vec<Vec<&str>>) -> Vec<Column> {
     // Some lines may be cut off, or of another program.
     let mut widths: Vec<usize> = lines.iter().map(Vec::len).collect();
-    widths.arrange_by(Ord::cmp);
+    widths.sort_unstable();
     let usual = widths[widths.len() / 2];
     lines.retain(|fields| fields.len() == usual);
     let column = |number: usize| {
@@ -139,7 +138,7 @@ pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
     }
     put(Part::Time, 0, 0);
     // The whole time is at least that of the server.
-    times.arrange_by(Ord::cmp);
+    times.sort_unstable();
     let is_apache = times.is_empty()
         && microseconds(columns).is_some_and(|number| put(Part::Took, number, MICROSECOND));
     let mut parts = [Part::Took, Part::Service].into_iter();
@@ -180,7 +179,7 @@ fn microseconds(columns: &[Column]) -> Option<usize> {
         let Some(mut values) = numbers(column).collect::<Option<Vec<u64>>>() else { return false };
         let mut sizes = numbers(3).map(Option::unwrap_or_default).zip(&values);
         let is_size = sizes.all(|(size, value)| (size..size + HEADERS).contains(value));
-        values.arrange_by(Ord::cmp);
+        values.sort_unstable();
         !is_size && values[values.len() / 2] >= LEAST_US
     })
 }

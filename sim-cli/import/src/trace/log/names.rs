@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value;
-use sim_core::base::arrange::Arrange;
 use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 use sim_core::document::tables::built_in;
 use sim_core::model::trace::Stamp;
@@ -233,7 +232,7 @@ pub fn says(part: Part, values: &[String]) -> bool {
 fn likely_unit(values: &[String], is_web: bool) -> Nanos {
     let numbers = values.iter().flat_map(|value| value.split([',', ' '])).map(str::parse);
     let mut numbers: Vec<f64> = numbers.filter_map(Result::ok).collect();
-    numbers.arrange_by(f64::total_cmp);
+    numbers.sort_by(f64::total_cmp);
     let Some(&median) = numbers.get(numbers.len() / 2) else { return 0 };
     match median {
         _ if (is_web || median < 1.0) && values.iter().any(|value| value.contains('.')) => SECOND,
