@@ -100,7 +100,7 @@ pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Opti
     let has_arguments = words.iter().skip(1).any(|word| !word.is_empty());
     let known = |word: &str| -> Option<String> {
         let mut matching = names.iter().filter(|name| rest(word, name) == Some(""));
-        if matching.clone().any(|name| !name.ends_with('*')) {
+        if matching.clone().any(|name| name.strip_suffix('*').is_none_or(|start| start == word)) {
             return word
                 .chars()
                 .all(|c| c.is_ascii_alphabetic() || "_-".contains(c))
