@@ -11,7 +11,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use crate::Failure;
-use crate::speed::Run;
+use crate::measure::Cell;
 
 const COMPILER: &str = env!("LBSIM_RUSTC");
 const TARGET: &str = env!("LBSIM_TARGET");
@@ -54,8 +54,8 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
     for record in &mut records {
         let Record { servers, nodes, general, .. } = *record;
         let policy = record.policy.clone();
-        let run = Run { servers, nodes, policy, threads: 1, general, ..Run::default() };
-        let count = run.instructions_per_request()?;
+        let cell = Cell { servers, nodes, policy, threads: 1, general, requests: 0 };
+        let count = cell.count_instructions_per_request()?;
         let change = 100.0 * (count / record.instructions_per_request - 1.0);
         let change_max = if record.compiler == COMPILER { 5.0 } else { 15.0 };
         // A record that is not a number fails too.

@@ -1,7 +1,10 @@
 //! `bench-harness`: how fast the engine is, and how its cost grows with the fleet.
 
+mod measure; // time, memory and instructions of one run
+mod grid; // servers x load balancers x policies x threads
+mod speed; // one raw measurement per cell
+mod scale; // scalability curves: repeats, speedups, resuming
 mod instructions; // the check: a request must not need more instructions than recorded
-mod speed; // a grid of servers, load balancers, policies and threads as CSV
 
 use std::process::ExitCode;
 
@@ -11,7 +14,9 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 enum Command {
-    /// Write time, memory and instructions per request for every size of the fleet as CSV
+    /// Record scalability curves: time per request, throughput, memory and speedup, as CSV
+    Scale(scale::ScaleArgs),
+    /// Run each cell of a grid once and print the raw measurements, for profiling and quick checks
     Speed(speed::SpeedArgs),
     /// Compare instructions per request with the recorded ones; exit 1 if they rose, 77 if skipped
     Instructions(instructions::InstructionsArgs),
@@ -21,9 +26,10 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> ExitCode {
     if cfg!(debug_assertions) {
-        eprintln!("warning: this build is not optimised; use cargo run --release -p bench-harness");
+        eprintln!("warning: this build is not optimized; use cargo run --release -p bench-harness");
     }
     let done: Result<ExitCode, Failure> = match Command::parse() {
+        Command::Scale(args) => scale::run(&args),
         Command::Speed(args) => speed::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Instructions(args) => instructions::run(&args),
     };

@@ -3,5 +3,6 @@
 mod calibration;
 mod instructions;
 mod real;
+mod scale;
 mod validation;
 mod warmup;

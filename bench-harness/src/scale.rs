@@ -1,0 +1,253 @@
+//! `bench-harness scale`: records scalability curves, which `notebooks/scalability.py` plots.
+//!
+//! The command measures the grid in rounds, with one run per cell in each round. A temporary
+//! slowdown of the machine therefore affects one repeat of many cells, not all repeats of one cell.
+//! Every finished run goes into a journal, from which the same command resumes.
+
+mod machine;
+mod table;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use bench_harness::execute::Executor;
+use bench_harness::files::{self, check_replaceable, write_whole};
+use bench_harness::journal::{self, JOURNAL, Journal};
+use bench_harness::sweep::identity::{digest, digest_of};
+use clap::{Args, value_parser};
+use sim_core::base::text::{counted, unique};
+use sim_core::report::memory;
+
+use crate::Failure;
+use crate::grid::{Defaults, Grid};
+use crate::measure::{Cell, Measurement};
+use machine::Machine;
+
+const TABLE: &str = "scale.csv";
+const MACHINE: &str = "machine.json";
+
+/// Without `--repeats`, a cell gets at most this many runs. Their median ignores two outliers.
+const REPEATS_MAX: u32 = 5;
+/// Without `--repeats`, a cell is not repeated once its runs have taken this many seconds. A long
+/// run averages out short disturbances, and the largest cells take most of the total time.
+const CELL_BUDGET_S: f64 = 1.0;
+/// The default memory limit. It is fixed so that most machines measure the same cells. It also
+/// bounds the total time, because the cells that need the most memory are the slowest.
+const MEMORY_MB: u32 = 3_000;
+
+#[derive(Debug, Args)]
+#[command(after_help = format!(
+    "Default grid:\n{}\n\nWith --quick:\n{}\n\nStop it at any time. The same command resumes.",
+    full_grid().options(),
+    quick_grid().options(),
+))]
+pub struct ScaleArgs {
+    /// Use a smaller default grid, which takes about a minute
+    #[arg(long)]
+    quick: bool,
+    #[command(flatten)]
+    grid: Grid,
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help = format!(
+        "Runs per cell [default: {REPEATS_MAX}, or fewer once they have taken {CELL_BUDGET_S} s]"
+    ))]
+    repeats: Option<u32>,
+    /// Skip and report cells that need more memory than this, or than 80% of what is available
+    #[arg(long, value_name = "MB", default_value_t = MEMORY_MB)]
+    memory_mb: u32,
+    /// Directory for scale.csv, machine.json and the journal of finished runs
+    #[arg(long, value_name = "DIR", default_value = "out/scalability")]
+    out: PathBuf,
+}
+
+fn full_grid() -> Defaults {
+    Defaults {
+        servers: &[10, 100, 1_000, 10_000, 100_000, 1_000_000],
+        nodes: &[1, 10, 100, 1_000],
+        policies: &["two_choices", "adaptive", "lowest_latency"],
+        threads: unique([1, machine::cores()].into_iter()),
+    }
+}
+
+fn quick_grid() -> Defaults {
+    Defaults { servers: &[10, 100, 1_000, 10_000, 100_000], nodes: &[1, 10, 100], ..full_grid() }
+}
+
+/// A cell and its runs so far.
+struct Trial {
+    cell: Cell,
+    /// The engine's estimate of the memory that one run needs, in bytes. It does not cover
+    /// the long queues of a policy that herds.
+    estimated_bytes: u64,
+    runs: Vec<Measurement>,
+    /// Why the cell gets no further runs.
+    problem: Option<Problem>,
+}
+
+enum Problem {
+    /// The estimate is above the memory limit, so the cell was not started.
+    TooLarge { limit_bytes: u64 },
+    /// The process of a run failed.
+    Failed(Failure),
+}
+
+impl Trial {
+    fn needs_run(&self, repeats: Option<u32>) -> bool {
+        let wall_s: f64 = self.runs.iter().map(Measurement::wall_s).sum();
+        let is_incomplete = self.runs.len() < repeats.unwrap_or(REPEATS_MAX) as usize;
+        self.problem.is_none() && is_incomplete && (repeats.is_some() || wall_s < CELL_BUDGET_S)
+    }
+
+    /// The problem in words, if there is one.
+    fn note(&self) -> Option<String> {
+        self.problem.as_ref().map(|problem| match problem {
+            Problem::TooLarge { limit_bytes } => format!(
+                "needs about {:.0} MB of memory; the limit is {:.0} MB",
+                megabytes(self.estimated_bytes),
+                megabytes(*limit_bytes),
+            ),
+            Problem::Failed(error) => error.to_string().replace('\n', "; "),
+        })
+    }
+}
+
+fn megabytes(bytes: u64) -> f64 {
+    bytes as f64 / 1e6
+}
+
+/// The finished runs in an output directory. Runs of another binary or machine are never reused.
+struct Store {
+    /// Identifies this binary and this machine. It is part of every key.
+    origin: String,
+    earlier_runs: BTreeMap<String, Measurement>,
+    journal: Journal,
+}
+
+impl Store {
+    fn open(directory: &Path, machine: &Machine) -> Result<Self, Failure> {
+        let origin = format!("{} {machine:?}", digest_of(&std::env::current_exe()?)?);
+        let mut earlier_runs = BTreeMap::new();
+        for file in files::list(&directory.join(JOURNAL))? {
+            journal::read(&file, |key, value| {
+                earlier_runs.extend(serde_json::from_str(value).map(|run| (key.to_owned(), run)));
+            })?;
+        }
+        Ok(Self { origin, earlier_runs, journal: Journal::begin(directory)? })
+    }
+
+    /// The key of the next run of a trial.
+    fn next_key(&self, trial: &Trial) -> String {
+        digest(format!("{} {:?} {}", self.origin, trial.cell, trial.runs.len()).as_bytes())
+    }
+}
+
+/// Exits with 1 if a run failed. Cells that do not fit in memory are reported, but are no failure.
+pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
+    let cells = args.grid.cells(&if args.quick { quick_grid() } else { full_grid() })?;
+    let table_path = args.out.join(TABLE);
+    check_replaceable(&table_path, "servers,nodes,")?;
+    let machine = Machine::detect();
+    let store = Store::open(&args.out, &machine)?;
+    let mut trials = plan(cells, &store, args)?;
+    measure(&mut trials, &store, args.repeats)?;
+
+    write_whole(&args.out.join(MACHINE), |out| {
+        serde_json::to_writer_pretty(&mut *out, &machine)?;
+        writeln!(out)
+    })?;
+    write_whole(&table_path, |out| table::write(&trials, out))?;
+    let complete = trials.iter().filter(|trial| trial.problem.is_none()).count();
+    println!("Measured {complete} of {} cells: {}", trials.len(), table_path.display());
+    for trial in &trials {
+        if let Some(note) = trial.note() {
+            println!("Not measured: {}: {note}", trial.cell);
+        }
+    }
+    if trials.iter().any(|trial| matches!(trial.problem, Some(Problem::TooLarge { .. }))) {
+        println!("To measure larger cells, raise --memory-mb. Finished runs are reused.");
+    }
+    let has_failed = trials.iter().any(|trial| matches!(trial.problem, Some(Problem::Failed(_))));
+    Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
+fn plan(cells: Vec<Cell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>, Failure> {
+    let limit_bytes = (u64::from(args.memory_mb) * 1_000_000).min(Executor::new(None).memory_bytes);
+    let mut trials = Vec::new();
+    for cell in cells {
+        let estimated_bytes = memory::estimate(&cell.scenario()?).bytes;
+        let mut trial = Trial { cell, estimated_bytes, runs: Vec::new(), problem: None };
+        while trial.needs_run(args.repeats)
+            && let Some(run) = store.earlier_runs.get(&store.next_key(&trial))
+        {
+            trial.runs.push(run.clone());
+        }
+        if trial.needs_run(args.repeats) && estimated_bytes > limit_bytes {
+            trial.problem = Some(Problem::TooLarge { limit_bytes });
+        }
+        trials.push(trial);
+    }
+    let reused: u64 = trials.iter().map(|trial| trial.runs.len() as u64).sum();
+    if reused > 0 {
+        let (runs, journal) = (counted(reused, "finished run"), args.out.join(JOURNAL));
+        eprintln!("Resuming with {runs}. To start over, delete {}.", journal.display());
+    }
+    Ok(trials)
+}
+
+/// Makes the missing runs, and prints a line of progress for each on standard error.
+fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<(), Failure> {
+    let rounds = repeats.unwrap_or(REPEATS_MAX) as usize;
+    for round in 1..=rounds {
+        let is_due = |trial: &&mut Trial| trial.runs.len() < round && trial.needs_run(repeats);
+        let due: Vec<&mut Trial> = trials.iter_mut().filter(is_due).collect();
+        let count = due.len();
+        for (number, trial) in (1..).zip(due) {
+            eprint!("[round {round}/{rounds}, run {number}/{count}] {}: ", trial.cell);
+            match trial.cell.measure_in_new_process() {
+                Ok(run) => {
+                    store.journal.append(&store.next_key(trial), &run)?;
+                    eprintln!("{:.0} ns per request", run.ns_per_request);
+                    trial.runs.push(run);
+                }
+                Err(error) => {
+                    eprintln!("{error}");
+                    trial.problem = Some(Problem::Failed(error));
+                }
+            }
+        }
+    }
+    Ok(store.journal.flush()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A trial with one run of 1,000,000 requests for each of these times per request.
+    pub fn trial(servers: u32, threads: u32, ns_per_request: &[f64]) -> Trial {
+        let (policy, requests) = ("random".to_owned(), 1_000_000);
+        let run = |&ns_per_request| Measurement { requests, ns_per_request, ..Default::default() };
+        Trial {
+            cell: Cell { servers, nodes: 1, policy, threads, general: false, requests },
+            estimated_bytes: 5_000_000,
+            runs: ns_per_request.iter().map(run).collect(),
+            problem: None,
+        }
+    }
+
+    #[test]
+    fn slow_cells_get_fewer_runs_unless_repeats_are_given() {
+        for (ns_per_request, repeats, needs_run) in [
+            (&[1.0; 4][..], None, true),
+            (&[1.0; 5], None, false),
+            (&[500.0, 499.0], None, true),
+            (&[500.0, 500.0], None, false),
+            (&[500.0, 500.0], Some(3), true),
+            (&[1.0; 3], Some(3), false),
+        ] {
+            let trial = trial(10, 1, ns_per_request);
+            assert_eq!(trial.needs_run(repeats), needs_run, "{ns_per_request:?} {repeats:?}");
+        }
+    }
+}
