@@ -2,16 +2,33 @@
 
 use sim_core::config::{ConfigError, Scenario};
 
+/// A [`benchmark`] has at least this many requests per server. They take 50 ms of simulated time,
+/// or five service times, so about 80% of them complete within the run.
+pub const REQUESTS_PER_SERVER_MIN: u64 = 16;
+
 /// Servers with four slots at a load of 0.8, for about `requests` requests and at least 40 ticks.
 pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Scenario {
-    try_scenario(servers, nodes, policy, requests).expect("a valid fleet and policy")
+    parse(servers, nodes, policy, requests).expect("a valid fleet and policy")
 }
 
-/// The same as [`scenario`], for values that come from a user.
+/// The same fleet for timing: every policy simulates the same requests, and at least
+/// [`REQUESTS_PER_SERVER_MIN`] per server.
 ///
 /// # Errors
 /// A count is out of range, or the policy cannot run on this fleet.
-pub fn try_scenario(
+pub fn benchmark(
+    servers: u32,
+    nodes: u32,
+    policy: &str,
+    requests: u64,
+) -> Result<Scenario, Vec<ConfigError>> {
+    let requests = requests.max(REQUESTS_PER_SERVER_MIN * u64::from(servers));
+    // A run normally continues until its slowest request ends. Under a policy that herds, that
+    // can make it 80 times longer.
+    Ok(Scenario { drain_ns: 0, ..parse(servers, nodes, policy, requests)? })
+}
+
+fn parse(
     servers: u32,
     nodes: u32,
     policy: &str,

@@ -6,10 +6,6 @@ use sim_core::base::text::unique;
 use crate::Failure;
 use crate::measure::Cell;
 
-/// A run has at least this many requests per server. They take 50 ms of simulated time, or five
-/// service times, so about 80% of them complete within the run.
-pub const REQUESTS_PER_SERVER_MIN: u64 = 16;
-
 /// The axes of a grid as given on the command line. An empty axis takes its [`Defaults`].
 #[derive(Debug, Args)]
 pub struct Grid {
@@ -47,11 +43,10 @@ impl Grid {
         let policies: Vec<&str> = self.policies.iter().map(String::as_str).collect();
         let mut cells = Vec::new();
         for servers in axis(&self.servers, defaults.servers) {
-            let requests = self.requests.max(REQUESTS_PER_SERVER_MIN * u64::from(servers));
             for nodes in axis(&self.nodes, defaults.nodes) {
                 for policy in axis(&policies, defaults.policies) {
                     for threads in axis(&self.threads, &defaults.threads) {
-                        let policy = policy.to_owned();
+                        let (policy, requests) = (policy.to_owned(), self.requests);
                         let cell =
                             Cell { servers, nodes, policy, threads, general: false, requests };
                         cell.scenario()?;

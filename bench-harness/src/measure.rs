@@ -18,7 +18,6 @@ use sim_core::config::{OnNoServer, PolicyConfig, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
 
 use crate::Failure;
-use crate::grid::REQUESTS_PER_SERVER_MIN;
 
 /// One combination of the values of a grid: what to simulate, and on how many threads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +28,7 @@ pub struct Cell {
     pub threads: u32,
     /// Requests may wait for a server, so load balancers use the general request loop.
     pub general: bool,
-    /// The expected number of requests. Arrivals are random, so the actual number differs.
+    /// The approximate number of requests. Large fleets get more: see [`fleet::benchmark`].
     pub requests: u64,
 }
 
@@ -67,15 +66,12 @@ impl Cell {
             return Err(format!("unknown policy `{policy}`; see `lbsim list policies`").into());
         }
         let mut scenario =
-            fleet::try_scenario(*servers, *nodes, policy, *requests).map_err(|errors| {
+            fleet::benchmark(*servers, *nodes, policy, *requests).map_err(|errors| {
                 let error = &errors[0];
                 let allowed = error.allowed.as_ref().map(|values| format!("; allowed: {values}"));
                 let allowed = allowed.unwrap_or_default();
                 format!("cannot simulate {self}: {}: {}{allowed}", error.key, error.problem)
             })?;
-        // A run normally continues until its slowest request ends. Under a policy that herds, that
-        // makes it up to 80 times longer, and policies could not be compared at equal length.
-        scenario.drain_ns = 0;
         if self.general {
             scenario.health.on_no_server = OnNoServer::Queue {
                 limit: 1_000,
@@ -127,7 +123,7 @@ impl Cell {
     /// Counts instructions with valgrind. The result is the difference between a long and a short
     /// run, so it excludes process start and setup.
     pub fn count_instructions_per_request(&self) -> Result<f64, Failure> {
-        let short = 100_000.max(REQUESTS_PER_SERVER_MIN * u64::from(self.servers));
+        let short = 100_000.max(fleet::REQUESTS_PER_SERVER_MIN * u64::from(self.servers));
         let count = |requests| {
             let mut valgrind = Command::new("valgrind");
             valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);

@@ -222,6 +222,8 @@ fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use clap::FromArgMatches;
+
     use super::*;
 
     /// A trial with one run of 1,000,000 requests for each of these times per request.
@@ -234,6 +236,14 @@ mod tests {
             runs: ns_per_request.iter().map(run).collect(),
             problem: None,
         }
+    }
+
+    #[test]
+    fn the_quick_grid_is_a_part_of_the_full_grid() {
+        let command = ScaleArgs::augment_args(clap::Command::new("scale"));
+        let args = ScaleArgs::from_arg_matches(&command.get_matches_from(["scale"])).unwrap();
+        let [quick, full] = [quick_grid(), full_grid()].map(|grid| args.grid.cells(&grid).unwrap());
+        assert!(quick.len() < full.len() && quick.iter().all(|cell| full.contains(cell)));
     }
 
     #[test]
