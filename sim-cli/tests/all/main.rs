@@ -3,6 +3,7 @@
 mod check;
 mod commands;
 mod compare;
+mod docs_paths;
 mod drill;
 mod import;
 mod memory;

@@ -1,0 +1,139 @@
+//! Every repository file that a Markdown file names exists.
+//!
+//! A link must resolve relative to its document. A path in text or code may be shortened to its
+//! last components: `engine/tick.rs` names `sim-core/src/engine/tick.rs`.
+
+use std::fs;
+use std::path::Path;
+
+use crate::room::ROOT;
+
+/// A word with one of these extensions is a file name.
+const EXTENSIONS: [&str; 19] = [
+    "css", "csv", "html", "ipynb", "js", "json", "jsonl", "lock", "md", "png", "py", "rs", "sh",
+    "svg", "toml", "tsv", "txt", "yaml", "yml",
+];
+
+/// Directories that `.gitignore` excludes. They hold generated files.
+const GENERATED: [&str; 4] = ["target", "out", "__pycache__", ".ipynb_checkpoints"];
+
+/// File names in the documentation that are not in the repository on purpose.
+const EXTERNAL: &[&str] = &[
+    // Files that lbsim writes.
+    "manifest.json",
+    "nodes.csv",
+    "paired.csv",
+    "points.csv",
+    "server_series.csv",
+    "servers.csv",
+    "timeseries.csv",
+    "validation.csv",
+    "DIR/validation.csv",
+    "access-1f8fc21a.requests.csv",
+    // Examples of a user's files.
+    ".mcp.json",
+    "config.json",
+    "fleet.toml",
+    "my-fleet.toml",
+    "my-sweep.toml",
+    "old.toml",
+    "report.html",
+    "scenario.toml",
+    // Files of other projects.
+    "AzureLLMInferenceTrace_conv.csv",
+    "BurstGPT_1.csv",
+    "conversation_trace.jsonl",
+    "doc/configuration.txt",
+    "log-format.md",
+];
+
+/// The changelog names files that earlier versions had, so only its links are checked.
+const HISTORY: &str = "CHANGELOG.md";
+
+/// All files and directories of the repository, relative to its root, each with a leading slash.
+fn repository_paths() -> Vec<String> {
+    let mut paths = Vec::new();
+    let mut directories = vec![String::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(format!("{ROOT}{directory}")).unwrap().map(Result::unwrap) {
+            let name = entry.file_name().into_string().unwrap();
+            if name != ".git" && !GENERATED.contains(&name.as_str()) {
+                let path = format!("{directory}/{name}");
+                // This does not follow symbolic links.
+                if entry.file_type().unwrap().is_dir() {
+                    directories.push(path.clone());
+                }
+                paths.push(path);
+            }
+        }
+    }
+    paths
+}
+
+/// The targets of the links and images in a document, without URLs and fragments.
+fn link_targets(text: &str) -> impl Iterator<Item = &str> {
+    let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+    targets.filter(|target| !target.is_empty() && !target.contains("://"))
+}
+
+/// The words of a document that name a path but match none of `paths`. A word names a path if it
+/// has a known extension, or if it starts with a top-level directory and a slash.
+fn missing_paths<'t>(text: &'t str, paths: &[String]) -> Vec<&'t str> {
+    let words = text.split(|c: char| c.is_whitespace() || "`\"'()[],;|=#".contains(c));
+    let words = words.map(|word| word.trim_matches('*').trim_end_matches(['.', ':', '?']));
+    let is_missing = |word: &&str| {
+        let path = word.trim_start_matches("../").trim_start_matches("./").trim_end_matches('/');
+        let has_extension = path
+            .rsplit_once('.')
+            .is_some_and(|(stem, extension)| !stem.is_empty() && EXTENSIONS.contains(&extension));
+        let first = path.split_once('/').map(|(first, _)| first);
+        let is_from_root = first.is_some_and(|first| paths.contains(&format!("/{first}")));
+        let is_generated = first.is_some_and(|first| GENERATED.contains(&first));
+        // URLs, and patterns such as `<policy>.csv`.
+        let is_literal = !path.contains([':', '<', '*', '{', '$']);
+        let suffix = format!("/{path}");
+        (has_extension || is_from_root)
+            && is_literal
+            && !is_generated
+            && !EXTERNAL.contains(&path)
+            && !paths.iter().any(|known| known.ends_with(&suffix))
+    };
+    words.filter(is_missing).collect()
+}
+
+#[test]
+fn every_file_that_the_docs_name_exists() {
+    let paths = repository_paths();
+    let is_markdown = |path: &&String| Path::new(path).extension() == Some("md".as_ref());
+    let documents: Vec<&str> = paths.iter().filter(is_markdown).map(|path| &path[1..]).collect();
+    assert!(documents.contains(&"docs/trade-offs.md"), "{documents:?}");
+    let mut problems = Vec::new();
+    for document in documents {
+        let file = Path::new(ROOT).join(document);
+        let text = fs::read_to_string(&file).unwrap();
+        let broken = link_targets(&text).filter(|target| !file.with_file_name(target).exists());
+        problems.extend(broken.map(|target| format!("{document} links to {target}")));
+        if document != HISTORY {
+            let missing = missing_paths(&text, &paths).into_iter();
+            problems.extend(missing.map(|path| format!("{document} names {path}")));
+        }
+    }
+    assert!(
+        problems.is_empty(),
+        "These files do not exist. Fix the name, or add it to EXTERNAL in {}:\n{}",
+        file!(),
+        problems.join("\n"),
+    );
+}
+
+#[test]
+fn missing_files_in_the_docs_are_detected() {
+    let paths = ["/data", "/data/sweeps", "/data/sweeps/scale.toml", "/src/lazy_heap.rs"];
+    let text = "See `sweeps/scale.toml`, ../data/sweeps/ and **lazy_heap.rs**. Not `heap.rs`, \
+                data/old, [text](old/scale.toml#top) or gone.py. These are no repository files: \
+                out/x.csv, `<name>.csv`, https://example.com/a.md, req/s, `.py`, points.csv.";
+    let missing = missing_paths(text, &paths.map(String::from));
+    assert_eq!(missing, ["heap.rs", "data/old", "old/scale.toml", "gone.py"]);
+    let links: Vec<&str> = link_targets("[a](b.md#c) ![d](e.svg) [f](#g) [h](http://i)").collect();
+    assert_eq!(links, ["b.md", "e.svg"]);
+}
