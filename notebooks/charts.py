@@ -128,3 +128,17 @@ def curves(data, x, metric, order=None, **y):
         **channel("color"),
     )
     return band + line + dots
+
+
+def update_table(page, name, rows):
+    """Replaces the Markdown table between `<!-- table: NAME -->` and `<!-- end -->` in a page.
+
+    `rows` is a list of dictionaries from column heading to text. Columns that start with a digit
+    in the last row are aligned right.
+    """
+    alignment = ["--:" if text[:1].isdigit() else "---" for text in rows[-1].values()]
+    lines = [rows[0].keys(), alignment, *(row.values() for row in rows)]
+    table = "".join(f"| {' | '.join(line)} |\n" for line in lines)
+    start, end = f"<!-- table: {name} -->\n", "<!-- end -->"
+    before, rest = Path(page).read_text(encoding="utf-8").split(start)
+    Path(page).write_text(f"{before}{start}\n{table}\n{rest[rest.index(end):]}", encoding="utf-8")

@@ -7,15 +7,20 @@
 # ---
 
 # %% [markdown]
-# # How does the simulator's own cost grow with the fleet?
+# # How do the simulator and the simulated system scale?
 #
-# The engine was timed for fleets of 10 to 1 000 000 servers behind 1 to 1000 load balancers, beside the reference
-# engine (one global heap of events). This notebook reads what was recorded in November 2026, `data/<date>-scale/`;
-# `bench-harness speed` measures today's engine. Bands reach from the least to the largest of the repeats.
+# | Part | Question | Data |
+# |---|---|---|
+# | 1. The simulator | How much time and memory does a run need? | `bench-harness scale`, recorded in `data/scalability` |
+# | 2. The simulated system | How do latency, view age and control traffic change with size? | `lbsim sweep scale` |
 #
-# `LBSIM_SCALE` names another folder to read, as a full path.
+# A *node* is a load balancer. To plot your own measurements, set `LBSIM_SCALE` to the absolute
+# path of the output directory of `bench-harness scale`. `LBSIM_SWEEP` does the same for part 2. The
+# text describes the data in the repository, and assertions check it against that data.
+# [Measuring scalability](../docs/scalability.md) describes the commands.
 
 # %%
+import json
 import os
 from pathlib import Path
 
@@ -24,196 +29,238 @@ import polars as pl
 
 import charts
 
-newest = sorted(folder for folder in Path("../data").glob("*-scale") if (folder / "scale.csv").exists())[-1]
-folder = Path(os.environ.get("LBSIM_SCALE", newest))
-is_record = folder == newest
-table = pl.read_csv(folder / "scale.csv", infer_schema_length=None)
-fits = pl.read_csv(folder / "exponents.csv", infer_schema_length=None)
-measured = table.filter(pl.col("ns_per_request_median").is_not_null()).with_columns(
-    pairs=pl.col("servers") * pl.col("nodes")
-)
-print(f"{folder.name}: {len(measured)} points measured, {len(table) - len(measured)} skipped")
-
-
-def bounded(data, quantity, as_name):
-    """The median under a new name, the least and the largest of the repeats as its bounds."""
-    ends = {"median": "", "low": "_ci_low", "high": "_ci_high"}
-    return data.with_columns(pl.col(f"{quantity}_{end}").alias(as_name + to) for end, to in ends.items())
-
-
-def decades(column, title):
-    return alt.X(
-        f"{column}:Q",
-        title=title,
-        scale=charts.log_scale(measured[column]),
-        axis=alt.Axis(values=[10.0**power for power in range(1, 10)], format="~s"),
-    )
-
-
-def usual(policy, nodes=None, kernel="fifo", threads=1):
-    """The points of one policy, kernel and number of threads, at some number of nodes or all."""
-    wanted = (pl.col("policy") == policy) & (pl.col("kernel") == kernel) & (pl.col("threads") == threads)
-    rows = measured.filter(wanted if nodes is None else wanted & (pl.col("nodes") == nodes))
-    return rows.sort("servers")
-
-
-# The number of nodes at which most fleet sizes were measured.
-NODES = usual("two_choices").group_by("nodes").len().sort("len", "nodes")["nodes"][-1]
-servers = decades("servers", "servers")
-
-# %% [markdown]
-# ## A request: by policy and kernel
-#
-# At the number of nodes in the title. `event` completes attempts one by one, as faults of servers need it;
-# `fifo` knows at admission when an attempt will finish. Small fleets pay for their ticks, large ones for the
-# cache.
-
-# %%
-lines = {
-    "two_choices": usual("two_choices", NODES),
-    "lowest_latency": usual("lowest_latency", NODES),
-    "random": usual("random", NODES),
-    "two_choices, event kernel": usual("two_choices", NODES, "event"),
-    "two_choices, reference": usual("two_choices", NODES)
-    .filter(pl.col("reference_ns_per_request_median").is_not_null())
-    .with_columns(
-        pl.col("reference_ns_per_request_median").alias(f"ns_per_request_{end}") for end in ("median", "low", "high")
-    ),
+# The notebook loads only these columns of scale.csv. bench-harness/tests/all/scale.rs reads this
+# list and checks the output of the harness against it.
+COLUMNS = {
+    "servers": pl.Int64,
+    "nodes": pl.Int64,
+    "policy": pl.String,
+    "threads": pl.Int64,
+    "status": pl.String,
+    "repeats": pl.Int64,
+    "ns_per_request": pl.Float64,
+    "ns_per_request_min": pl.Float64,
+    "ns_per_request_max": pl.Float64,
+    "requests_per_s": pl.Float64,
+    "speedup": pl.Float64,
+    "peak_memory_mb": pl.Float64,
+    "note": pl.String,
 }
-by_policy = pl.concat([rows.with_columns(series=pl.lit(name)) for name, rows in lines.items() if len(rows)])
-by_policy = bounded(by_policy, "ns_per_request", "ns")
-charts.curves(
-    by_policy, servers, "ns", title="ns a request", scale=charts.log_scale(by_policy["ns"], by_policy["ns_ci_high"])
-).properties(width=620, height=300, title=f"Time of a request, {NODES} nodes, one thread")
+PAGE = "../docs/scalability.md"
+# A policy has the same color in every figure.
+POLICIES = ["two_choices", "adaptive", "lowest_latency", "random"]
 
-# %%
-if is_record:
-    ns = dict(usual("two_choices", NODES).select("servers", "ns_per_request_median").iter_rows())
-    sizes = sorted(ns)
-    # A hundred thousand times the servers, and a request costs a few times as much.
-    assert ns[sizes[-1]] < 10 * min(ns.values())
-    ratio = usual("two_choices", NODES).drop_nulls("ratio_median").select("servers", "ratio_median")
-    assert ratio["ratio_median"][-1] > 3 * ratio["ratio_median"][0]
-
-# %% [markdown]
-# ## A request: by the number of nodes
-#
-# `two_choices`. The cost follows what a request brings with it: with many nodes each request comes with
-# more reports, and all views together outgrow the cache.
-
-# %%
-few = [n for n in (1, 8, 100, 1000) if n in usual("two_choices")["nodes"].to_list()] or [NODES]
-by_nodes = bounded(usual("two_choices").filter(pl.col("nodes").is_in(few)).sort("nodes", "servers"), "ns_per_request", "ns")
-by_nodes = by_nodes.with_columns(series=pl.format("{} nodes", "nodes"))
-charts.curves(
-    by_nodes, servers, "ns", title="ns a request", scale=charts.log_scale(by_nodes["ns"], by_nodes["ns_ci_high"])
-).properties(width=620, height=260, title="Time of a request, two_choices, one thread")
-
-# %% [markdown]
-# ## Why the curves bend
-#
-# Instructions and time of a request against those at 1000 servers, one node.
-#
-# * **Small fleets:** both are high. A tick has work of its own, and few requests share it.
-# * **Large fleets:** the instructions stay the same, and the time rises. Servers, requests and views no longer fit into
-#   the caches.
-# * **Many nodes:** every heartbeat goes to each node. At 1000 servers a request comes with 0.03 merged heartbeats behind
-#   one node, with 3 behind 100 and with 44 behind 1000.
-
-# %%
-behind_one = usual("two_choices", 1)
-base = behind_one.row(by_predicate=pl.col("servers") == 1000, named=True)
-causes = {"time": "ns_per_request_median", "instructions": "instructions_per_request"}
-bends = pl.concat(
-    behind_one.select("servers", pl.lit(name).alias("series"), (pl.col(column) / base[column]).alias("times"))
-    for name, column in causes.items()
+is_recorded = "LBSIM_SCALE" not in os.environ
+directory = Path(os.environ.get("LBSIM_SCALE", "../data/scalability"))
+cells = pl.read_csv(directory / "scale.csv", columns=list(COLUMNS), schema_overrides=COLUMNS)
+machine = json.loads((directory / "machine.json").read_text())
+measured = cells.filter(status="ok").with_columns(
+    series="policy",
+    # `charts.curves` draws a band between these two columns.
+    ns_per_request_ci_low="ns_per_request_min",
+    ns_per_request_ci_high="ns_per_request_max",
 )
-charts.curves(
-    bends.drop_nulls(), servers, "times", title="times that at 1000 servers", scale=charts.log_scale(bends["times"])
-).properties(width=620, height=220, title="Instructions and time of a request, two_choices, 1 node")
+fewest_threads, most_threads = measured["threads"].min(), measured["threads"].max()
+baseline = measured.filter(threads=fewest_threads)
 
-# %%
-if is_record:
-    counted = behind_one.drop_nulls("instructions_per_request")
-    small, large = counted.row(0, named=True), counted.row(-1, named=True)
-    assert all(small[column] > 2 * base[column] for column in causes.values())
-    assert large["instructions_per_request"] < 1.1 * base["instructions_per_request"]
-    assert large["ns_per_request_median"] > 1.5 * base["ns_per_request_median"]
-    merged = usual("two_choices").filter(pl.col("servers") == 1000).sort("nodes")["view_updates_per_request"]
-    assert merged[0] < 0.1 and merged[-1] > 40
 
-# %% [markdown]
-# ## Against the reference
-#
-# The ratio of times within one repeat; the reference pushes every event through one heap, so it falls back
-# as the fleet grows. Below 1 the reference is the faster: where nodes are several times as many as servers, a
-# tick passes by many nodes with nothing to do, and the reference sees only those with something.
+def log_axis(data, column):
+    """A logarithmic horizontal axis with a tick at each value of the column."""
+    ticks = alt.Axis(values=data[column].unique().sort().to_list(), format="~s", labelOverlap=False)
+    return alt.X(f"{column}:Q", scale=charts.log_scale(data[column]), axis=ticks)
 
-# %%
-alike = (pl.col("kernel") == "fifo") & (pl.col("threads") == 1) & pl.col("nodes").is_in(few)
-ratios = bounded(measured.drop_nulls("ratio_median").filter(alike), "ratio", "times")
-ratios = ratios.with_columns(series=pl.format("{}, {} nodes", "policy", "nodes")).sort("policy", "nodes", "servers")
-ratios = ratios.filter(pl.len().over("series") > 1)
-order = ratios["series"].unique(maintain_order=True).to_list()[: len(charts.COLOURS)]
-ratios = ratios.filter(pl.col("series").is_in(order))
-charts.curves(
-    ratios, servers, "times", title="times as fast", scale=charts.log_scale(ratios["times"], ratios["times_ci_high"])
-).properties(width=620, height=260, title="Engine over reference")
 
-# %%
-if is_record:
-    compared = measured.drop_nulls("ratio_median").filter(pl.col("policy") == "two_choices")
-    assert (compared.filter(pl.col("servers") >= pl.col("nodes"))["ratio_median"] > 1).all()
-    assert (compared.filter(pl.col("servers") * 10 <= pl.col("nodes"))["ratio_median"] < 1.2).all()
+def panels(data, x, metric, title, by, linear_from=None):
+    """One panel per value of `by`, with a curve per series. All panels have the same axes.
 
-# %% [markdown]
-# ## Memory
-#
-# Peak memory of the process against the beliefs that nodes hold, servers x nodes. Each is a few dozen
-# bytes; what is left of them on the left is the process itself.
+    The vertical axis is logarithmic, unless `linear_from` gives the start of a linear one.
+    """
+    data = data.drop_nulls(metric)
+    if data.is_empty():
+        return f"No data for {metric}."
+    series = data["series"].unique(maintain_order=True).to_list()
+    if set(series) <= set(POLICIES):
+        series = POLICIES[: 1 + max(map(POLICIES.index, series))]
+    lowest, highest = data[metric].min(), data[metric].max()
+    if linear_from is None:
+        scale = alt.Scale(type="log", domain=[lowest / 1.3, highest * 1.3], nice=False)
+        steps = (1, 2, 5) if highest < 300 * lowest else (1,)
+        axis = alt.Axis(values=[step * 10**power for power in range(12) for step in steps], format="~s")
+    else:
+        scale, axis = alt.Scale(domain=[linear_from, highest * 1.1]), alt.Axis()
+    figures = [
+        charts.curves(part, log_axis(data, x), metric, series, title=title, scale=scale, axis=axis)
+        .properties(width=270, height=170, title=f"{by}: {value:,}" if isinstance(value, int) else value)
+        for (value,), part in data.sort(by, maintain_order=True).group_by(by, maintain_order=True)
+    ]
+    return alt.concat(*figures, columns=2)
 
-# %%
-memory = measured.filter((pl.col("threads") == 1) & (pl.col("kernel") == "fifo")).with_columns(series="policy")
-names = memory["series"].unique(maintain_order=True).to_list()
-alt.Chart(memory).mark_point(filled=True, size=55).encode(
-    x=decades("pairs", "servers x nodes"),
-    y=alt.Y("peak_memory_mb:Q", title="peak memory [MB]", scale=charts.log_scale(memory["peak_memory_mb"])),
-    color=alt.Color("series:N", scale=charts.scale_of("color", names), title=None),
-    shape=alt.Shape("series:N", scale=charts.scale_of("shape", names), title=None),
-).properties(width=620, height=240, title="Memory of a run")
+
+print(f"{machine['cpu']}, {machine['cores']} cores, {machine['compiler']}")
+print(f"{len(measured)} of {len(cells)} cells measured")
+if not machine["release"]:
+    print("Warning: these measurements come from a debug build.")
 
 # %% [markdown]
-# ## Threads
+# ## 1. The simulator
 #
-# Time on one thread over that on several, within one repeat. A tick with little work is not split, because
-# splitting costs more than it gains. Small fleets run slower with threads than without: one thread goes
-# through many such ticks in one go, several meet after each. A sweep therefore gives each run a thread.
+# Each server handles 4 requests concurrently, with a mean service time of 10 ms, at 80%
+# utilization. It sends a heartbeat to every node every 100 ms. Points are medians. Bands span the
+# fastest and the slowest repeat; slow cells have a single run and no band.
+#
+# ### Time per request
+#
+# @TIME@
 
 # %%
-threads = measured.drop_nulls("speedup_median")
-threads = threads.with_columns(series=pl.format("{}, {} nodes, {} threads", "policy", "nodes", "threads")).sort("series", "servers")
-if len(threads):
-    chart = charts.curves(
-        threads, servers, "speedup_median", title="times as fast", scale=alt.Scale(zero=False, nice=False, padding=8)
-    ).properties(width=620, height=220, title="Gain from threads")
-else:
-    chart = "no point with more than one thread in this folder"
-chart
+panels(baseline, "servers", "ns_per_request", "time per request (ns)", by="nodes")
 
 # %% [markdown]
-# ## Exponents
+# ### Throughput
 #
-# `time = coefficient x size ^ exponent`, fitted to the upper half of each curve: 0 is a cost that does not
-# grow, 1 one in proportion.
+# This is the same data as simulated requests per second of wall time, over the number of nodes.
+# Every node merges every heartbeat. A request therefore comes with 0.03 merges at 1 node, and with
+# 31 merges at 1,000 nodes.
 
 # %%
-shown = fits.filter((pl.col("range") == "upper_half") & (pl.col("threads") == 1) & (pl.col("kernel") == "fifo"))
-shown = shown if len(shown) else fits
-pl.Config.set_tbl_rows(60)
-shown.select("quantity", "axis", "policy", "nodes", "servers", "points", pl.col("exponent", "exponent_standard_error").round(3))
+panels(baseline, "nodes", "requests_per_s", "throughput (req/s)", by="servers")
+
+# %% [markdown]
+# ### Memory
+#
+# @MEMORY@
 
 # %%
-if is_record:
-    half = fits.filter((pl.col("range") == "upper_half") & (pl.col("quantity") == "ns_per_request_median"))
-    # Far from one in proportion to the fleet, and from the logarithm of a heap times that.
-    assert (half.filter((pl.col("axis") == "servers") & (pl.col("policy") == "two_choices"))["exponent"] < 0.6).all()
+panels(baseline, "servers", "peak_memory_mb", "peak memory (MB)", by="nodes")
+
+# %% [markdown]
+# ### Speedup from threads
+#
+# Speedup is the time on one thread divided by the time on the highest measured thread count.
+# @SPEEDUP@
+
+# %%
+parallel = measured.filter(pl.col("threads") > 1, threads=most_threads)
+panels(parallel, "servers", "speedup", f"speedup on {most_threads} threads", by="nodes", linear_from=0)
+
+# %% [markdown]
+# ### Cells that were not measured
+#
+# The harness skips a cell whose estimated memory is above `--memory-mb`.
+
+# %%
+not_measured = cells.filter(pl.col("status") != "ok")
+for row in not_measured.unique(["servers", "nodes", "policy", "note"], maintain_order=True).iter_rows(named=True):
+    print("{servers:,} servers, {nodes:,} nodes, {policy}: {note}".format(**row))
+
+# %%
+if is_recorded:
+
+    def measurement(column, servers, nodes, policy="two_choices", threads=1):
+        return measured.filter(servers=servers, nodes=nodes, policy=policy, threads=threads)[column].item()
+
+    assert machine["release"] and "failed" not in cells["status"]
+    # @ASSERT1@
+
+    rows = [
+        {
+            "Servers": f"{servers:,}",
+            **{f"`{policy}`": f"{measurement('ns_per_request', servers, 10, policy):,.0f} ns" for policy in POLICIES[:3]},
+            "Peak memory": f"{measurement('peak_memory_mb', servers, 10):,.0f} MB",
+            f"Speedup on {most_threads} threads": f"{measurement('speedup', servers, 10, threads=most_threads):.2f}",
+        }
+        for servers in cells["servers"].unique(maintain_order=True)
+    ]
+    for page in (PAGE, "../docs/README.md"):
+        charts.update_table(page, "simulator", rows)
+    figure = panels(baseline, "servers", "ns_per_request", "time per request (ns)", by="nodes")
+    figure.save("../docs/figures/scalability.svg")
+
+# %% [markdown]
+# ## 2. The simulated system
+#
+# The fleet runs at 70% utilization, and every fifth server is 25% slower. Each server sends a
+# heartbeat every 20 ms, which is two mean service times. Bands are 95% confidence intervals.
+#
+# ### p99 latency
+#
+# Here every heartbeat goes to all nodes.
+#
+# @P99@
+
+# %%
+sweep, is_sample = charts.folder("scale")
+points = charts.points(sweep).with_columns(
+    servers=pl.col("servers.0.count") + pl.col("servers.1.count"),
+    nodes="nodes.count",
+    fanout=pl.when(pl.col("heartbeat.fanout") == "all")
+    .then(pl.lit("heartbeats to all nodes"))
+    .otherwise(pl.lit("heartbeats to one random node")),
+)
+broadcast = points.filter(pl.col("heartbeat.fanout") == "all")
+latency = panels(broadcast, "nodes", "latency_ms_p99", "p99 latency (ms)", by="servers")
+latency
+
+# %% [markdown]
+# ### Staleness of views
+#
+# View age is the time since a server sent the newest heartbeat that a node has from it. It does not
+# depend on the number of servers or on the policy, so the curves coincide.
+#
+# * With heartbeats to all nodes, the median age is half the heartbeat interval at every size.
+# * With heartbeats to one random node, the age grows in proportion to the number of nodes. It
+#   reaches 1.8 s at 128 nodes.
+
+# %%
+by_size = points.filter(policy="two_choices").with_columns(series=pl.col("servers").map_elements("{:,} servers".format, pl.String))
+panels(by_size, "nodes", "view_age_ms_p50", "median view age (ms)", by="fanout")
+
+# %% [markdown]
+# ### Control traffic
+#
+# Heartbeats to all nodes cost 3.6 kB/s per pair of server and node. That is 4.6 GB/s for 10,000
+# servers and 128 nodes. Heartbeats to one random node cost 3.6 kB/s per server, for any number of
+# nodes.
+
+# %%
+panels(by_size, "nodes", "control_bytes_per_s", "control traffic (bytes/s)", by="fanout")
+
+# %% [markdown]
+# ### What stale views cost
+#
+# @STALE@
+
+# %%
+policies = points.filter(pl.col("policy").is_in(["two_choices", "adaptive"]), servers=1000)
+panels(policies, "nodes", "latency_ms_p99", "p99 latency (ms)", by="fanout", linear_from=0)
+
+# %%
+if is_sample:
+    single = points.filter(pl.col("heartbeat.fanout") != "all")
+
+    def p99(policy, servers, nodes, among=broadcast):
+        return among.filter(policy=policy, servers=servers, nodes=nodes)["latency_ms_p99"].item()
+
+    assert (points["success_rate"] == 1).all()
+    # @ASSERT2@
+    assert broadcast["view_age_ms_p50"].is_between(9.5, 11).all()
+    assert single.filter(nodes=128)["view_age_ms_p50"].is_between(1700, 1850).all()
+    # A server sends 50 heartbeats of 72 bytes per second to each receiver.
+    per_server = pl.col("control_bytes_per_s") / pl.col("servers")
+    assert broadcast.select((per_server / pl.col("nodes")).is_between(3590, 3610).all()).item()
+    assert single.select(per_server.is_between(3590, 3610).all()).item()
+
+    charts.update_table(
+        PAGE,
+        "system",
+        [
+            {
+                "Nodes": f"{row['nodes']}",
+                **{f"`{policy}`": f"{p99(policy, 1000, row['nodes']):,.0f} ms" for policy in POLICIES},
+                "Median view age": f"{row['view_age_ms_p50']:.0f} ms",
+                "Control traffic": f"{row['control_bytes_per_s'] / 1e6:,.1f} MB/s",
+            }
+            for row in broadcast.filter(policy="two_choices", servers=1000).iter_rows(named=True)
+        ],
+    )
+    latency.save("../docs/figures/scale-latency.svg")
