@@ -186,7 +186,12 @@ if is_recorded:
 #
 # Here every heartbeat goes to all nodes.
 #
-# @P99@
+# * `lowest_latency` is the best policy with one node, and by far the worst with many. All nodes
+#   select the same servers until the next heartbeat. With 1,000 servers and 128 nodes, its p99 is
+#   more than 1 s.
+# * `adaptive` stays between 49 and 54 ms at every size. From 4 nodes on, it has the lowest p99.
+# * From 100 servers on, the number of servers changes the p99 by less than 10%. The exception is
+#   `lowest_latency` with 64 nodes or more, where a small fleet understates the herding.
 
 # %%
 sweep, is_sample = charts.folder("scale")
@@ -228,11 +233,12 @@ panels(by_size, "nodes", "control_bytes_per_s", "control traffic (bytes/s)", by=
 # %% [markdown]
 # ### What stale views cost
 #
-# @STALE@
+# For 1,000 servers and 128 nodes, heartbeats to one random node need 128 times less traffic. The
+# staler views add about 6 ms to the p99 of `two_choices`, and less than 2 ms to that of `adaptive`.
 
 # %%
 policies = points.filter(pl.col("policy").is_in(["two_choices", "adaptive"]), servers=1000)
-panels(policies, "nodes", "latency_ms_p99", "p99 latency (ms)", by="fanout", linear_from=0)
+panels(policies, "nodes", "latency_ms_p99", "p99 latency (ms)", by="fanout", linear_from=45)
 
 # %%
 if is_sample:
@@ -242,7 +248,17 @@ if is_sample:
         return among.filter(policy=policy, servers=servers, nodes=nodes)["latency_ms_p99"].item()
 
     assert (points["success_rate"] == 1).all()
-    # @ASSERT2@
+    for (servers, nodes), group in broadcast.group_by("servers", "nodes"):
+        ranking = group.sort("latency_ms_p99")["policy"]
+        assert ranking[0] == ("lowest_latency" if nodes == 1 else "adaptive")
+        assert nodes < 16 or ranking[-1] == "lowest_latency"
+    assert p99("lowest_latency", 1000, 128) > max(1000, 1.2 * p99("lowest_latency", 100, 128))
+    assert broadcast.filter(policy="adaptive")["latency_ms_p99"].is_between(49, 54).all()
+    for (policy, nodes), group in broadcast.filter(pl.col("servers") >= 100).group_by("policy", "nodes"):
+        spread = group["latency_ms_p99"].max() / group["latency_ms_p99"].min()
+        assert spread < 1.1 or (policy == "lowest_latency" and nodes >= 64)
+    assert 5.5 < p99("two_choices", 1000, 128, single) - p99("two_choices", 1000, 128) < 6.5
+    assert p99("adaptive", 1000, 128, single) - p99("adaptive", 1000, 128) < 2
     assert broadcast["view_age_ms_p50"].is_between(9.5, 11).all()
     assert single.filter(nodes=128)["view_age_ms_p50"].is_between(1700, 1850).all()
     # A server sends 50 heartbeats of 72 bytes per second to each receiver.
