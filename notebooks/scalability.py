@@ -110,7 +110,11 @@ if not machine["release"]:
 #
 # ### Time per request
 #
-# @TIME@
+# * With 1 or 10 nodes, `two_choices` needs less than 250 ns per request for up to 10,000 servers.
+# * From 1,000 to 1,000,000 servers, the time per request grows 4 to 8 times. The likely cause is
+#   that the state no longer fits in the CPU caches. These short runs also include its allocation.
+# * With 1 or 10 nodes, `adaptive` takes about two to three times as long as `two_choices`.
+# * With many nodes, `lowest_latency` is the slowest in large fleets. Each node maintains a heap.
 
 # %%
 panels(baseline, "servers", "ns_per_request", "time per request (ns)", by="nodes")
@@ -128,7 +132,8 @@ panels(baseline, "nodes", "requests_per_s", "throughput (req/s)", by="servers")
 # %% [markdown]
 # ### Memory
 #
-# @MEMORY@
+# The process needs about 8 MB. With `two_choices`, each server adds about 0.8 kB, and each pair of
+# server and node adds about 20 bytes. The other two policies keep more state per pair.
 
 # %%
 panels(baseline, "servers", "peak_memory_mb", "peak memory (MB)", by="nodes")
@@ -137,7 +142,10 @@ panels(baseline, "servers", "peak_memory_mb", "peak memory (MB)", by="nodes")
 # ### Speedup from threads
 #
 # Speedup is the time on one thread divided by the time on the highest measured thread count.
-# @SPEEDUP@
+#
+# The engine uses one thread while a tick has too little work to split. That applies to up to 1,000
+# servers with up to 100 nodes, so the deviations from 1 there are measurement noise. From 10,000
+# servers and 10 nodes on, two threads are 1.1 to about 2 times as fast. A value above 2 is noise too.
 
 # %%
 parallel = measured.filter(pl.col("threads") > 1, threads=most_threads)
@@ -160,7 +168,19 @@ if is_recorded:
         return measured.filter(servers=servers, nodes=nodes, policy=policy, threads=threads)[column].item()
 
     assert machine["release"] and "failed" not in cells["status"]
-    # @ASSERT1@
+    few_nodes = baseline.filter(pl.col("nodes") <= 10)
+    assert few_nodes.filter(pl.col("servers") <= 10_000, policy="two_choices")["ns_per_request"].max() < 250
+    for nodes, policy in few_nodes.select("nodes", "policy").unique().iter_rows():
+        small, large = (measurement("ns_per_request", servers, nodes, policy) for servers in (1000, 10**6))
+        assert 4 < large / small < 8
+    for servers, nodes in few_nodes.select("servers", "nodes").unique().iter_rows():
+        ratio = measurement("ns_per_request", servers, nodes, "adaptive") / measurement("ns_per_request", servers, nodes)
+        assert 1.8 < ratio < 3.2
+    assert 750 < measurement("peak_memory_mb", 10**6, 1) < 850
+    added_mb = measurement("peak_memory_mb", 10_000, 1000) - measurement("peak_memory_mb", 10_000, 1)
+    assert 18 < added_mb * 1e6 / (10_000 * 999) < 22
+    assert parallel.filter(pl.col("servers") <= 1000, pl.col("nodes") <= 100)["speedup"].is_between(0.85, 1.15).all()
+    assert parallel.filter(pl.col("servers") >= 10_000, pl.col("nodes") >= 10)["speedup"].min() > 1.1
 
     rows = [
         {
