@@ -111,6 +111,8 @@ if not machine["release"]:
 # ### Time per request
 #
 # * With 1 or 10 nodes, `two_choices` needs less than 250 ns per request for up to 10,000 servers.
+# * 100 servers cost more per request than 1,000, because fewer requests share the fixed cost of a
+#   tick. The smallest fleets avoid that cost with an event loop.
 # * From 1,000 to 1,000,000 servers, the time per request grows 4 to 8 times. The likely cause is
 #   that the state no longer fits in the CPU caches. These short runs also include its allocation.
 # * With 1 or 10 nodes, `adaptive` takes about two to three times as long as `two_choices`.
@@ -173,6 +175,7 @@ if is_recorded:
     for nodes, policy in few_nodes.select("nodes", "policy").unique().iter_rows():
         small, large = (measurement("ns_per_request", servers, nodes, policy) for servers in (1000, 10**6))
         assert 4 < large / small < 8
+        assert measurement("ns_per_request", 100, nodes, policy) > small
     for servers, nodes in few_nodes.select("servers", "nodes").unique().iter_rows():
         ratio = measurement("ns_per_request", servers, nodes, "adaptive") / measurement("ns_per_request", servers, nodes)
         assert 1.8 < ratio < 3.2

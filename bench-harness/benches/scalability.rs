@@ -21,10 +21,8 @@ use sim_core::model::result::RunResult;
 
 /// A policy that samples two servers, and one that keeps all servers in a min-heap.
 const POLICIES: [&str; 2] = ["two_choices", "lowest_latency"];
-/// The approximate number of requests in a run.
+/// The approximate number of requests in a run. Large fleets get more.
 const REQUESTS: u64 = 100_000;
-/// Large fleets get more requests, so that a run lasts five service times and the servers fill up.
-const MIN_REQUESTS_PER_SERVER: u64 = 16;
 
 fn servers(c: &mut Criterion) {
     let mut group = c.benchmark_group("servers");
@@ -47,11 +45,7 @@ fn nodes(c: &mut Criterion) {
 }
 
 fn scenario(servers: u32, nodes: u32, policy: &str) -> Scenario {
-    let requests = REQUESTS.max(MIN_REQUESTS_PER_SERVER * u64::from(servers));
-    let mut scenario = fleet::scenario(servers, nodes, policy, requests);
-    // Without this, a policy that builds long queues would get a longer run than the others.
-    scenario.drain_ns = 0;
-    scenario
+    fleet::benchmark(servers, nodes, policy, REQUESTS).expect("a valid fleet")
 }
 
 fn run(scenario: &Scenario) -> RunResult {

@@ -70,7 +70,7 @@ fn full_grid() -> Defaults {
 }
 
 fn quick_grid() -> Defaults {
-    Defaults { servers: &[10, 100, 1_000, 10_000, 100_000], nodes: &[1, 10, 100], ..full_grid() }
+    Defaults { servers: &[10, 100, 1_000, 10_000], nodes: &[1, 10, 100], ..full_grid() }
 }
 
 /// A cell and its runs so far.
