@@ -3,7 +3,7 @@
 use crate::room::{ROOT, lbsim};
 
 /// Documents, the least number of commands in each, and the number of outputs that they show.
-const DOCUMENTS: [(&str, usize, usize); 11] = [
+const DOCUMENTS: [(&str, usize, usize); 12] = [
     ("README.md", 8, 1),
     ("docs/README.md", 0, 0),
     ("docs/adaptive.md", 1, 0),
