@@ -28,7 +28,11 @@ fn servers(c: &mut Criterion) {
     let mut group = c.benchmark_group("servers");
     for policy in POLICIES {
         for servers in [10, 100, 1_000, 10_000, 100_000] {
-            bench_run(&mut group, BenchmarkId::new(policy, servers), &scenario(servers, 8, policy));
+            bench_run(
+                &mut group,
+                BenchmarkId::new(policy, servers),
+                &scenario(servers, 8, policy),
+            );
         }
     }
     group.finish();
@@ -38,7 +42,11 @@ fn nodes(c: &mut Criterion) {
     let mut group = c.benchmark_group("nodes");
     for policy in POLICIES {
         for nodes in [1, 10, 100, 1_000] {
-            bench_run(&mut group, BenchmarkId::new(policy, nodes), &scenario(1_000, nodes, policy));
+            bench_run(
+                &mut group,
+                BenchmarkId::new(policy, nodes),
+                &scenario(1_000, nodes, policy),
+            );
         }
     }
     group.finish();

@@ -10,7 +10,10 @@
 //! cargo bench -p bench-harness --bench systems -- merge
 //! ```
 
-#![expect(clippy::disallowed_types, reason = "speed is measured against the wall clock")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "speed is measured against the wall clock"
+)]
 
 use std::time::{Duration, Instant};
 
@@ -38,15 +41,25 @@ const GOSSIP_INTERVAL_NS: Nanos = 20 * MILLISECOND;
 
 /// Elements: heartbeats sent.
 fn heartbeat(c: &mut Criterion) {
-    bench_system(c, "heartbeat", Phase::Heartbeat, by_servers(&POLICIES[..1]), |scenario| {
-        f64::from(scenario.server_count()) / seconds(scenario.heartbeat.interval_ns)
-    });
+    bench_system(
+        c,
+        "heartbeat",
+        Phase::Heartbeat,
+        by_servers(&POLICIES[..1]),
+        |scenario| f64::from(scenario.server_count()) / seconds(scenario.heartbeat.interval_ns),
+    );
 }
 
 /// Elements: heartbeats merged into a view.
 fn merge(c: &mut Criterion) {
     let cases = by_servers(&POLICIES);
-    bench_system(c, "merge", Phase::Merge, cases, Scenario::heartbeats_received_per_s);
+    bench_system(
+        c,
+        "merge",
+        Phase::Merge,
+        cases,
+        Scenario::heartbeats_received_per_s,
+    );
 }
 
 /// Elements: gossip rounds. Each of 1,000 servers reports to one node, and gossip tells the others.
@@ -54,8 +67,10 @@ fn gossip(c: &mut Criterion) {
     let cases = [40, 200, 1_000].map(|nodes| {
         let mut scenario = endless_scenario(1_000, nodes, POLICIES[0]);
         scenario.heartbeat.fanout = Fanout::Home(1);
-        scenario.gossip =
-            Some(GossipConfig { interval_ns: GOSSIP_INTERVAL_NS, ..GossipConfig::default() });
+        scenario.gossip = Some(GossipConfig {
+            interval_ns: GOSSIP_INTERVAL_NS,
+            ..GossipConfig::default()
+        });
         (BenchmarkId::new("nodes", nodes), scenario)
     });
     bench_system(c, "gossip", Phase::Gossip, cases.into(), |scenario| {
@@ -65,27 +80,46 @@ fn gossip(c: &mut Criterion) {
 
 /// Elements: requests. Each is one selection and one response.
 fn selection(c: &mut Criterion) {
-    bench_system(c, "selection", Phase::Selection, by_servers(&POLICIES), Scenario::arrivals_per_s);
+    bench_system(
+        c,
+        "selection",
+        Phase::Selection,
+        by_servers(&POLICIES),
+        Scenario::arrivals_per_s,
+    );
 }
 
 /// Elements: attempts served.
 fn completion(c: &mut Criterion) {
     let cases = by_servers(&POLICIES[..1]);
-    bench_system(c, "completion", Phase::Completion, cases, Scenario::arrivals_per_s);
+    bench_system(
+        c,
+        "completion",
+        Phase::Completion,
+        cases,
+        Scenario::arrivals_per_s,
+    );
 }
 
 /// One case for each policy and server count.
 fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Scenario)> {
     let cases = |&policy: &&str| {
-        SERVERS
-            .map(|count| (BenchmarkId::new(policy, count), endless_scenario(count, NODES, policy)))
+        SERVERS.map(|count| {
+            (
+                BenchmarkId::new(policy, count),
+                endless_scenario(count, NODES, policy),
+            )
+        })
     };
     policies.iter().flat_map(cases).collect()
 }
 
 /// A scenario that lasts longer than any benchmark: one simulated day.
 fn endless_scenario(servers: u32, nodes: u32, policy: &str) -> Scenario {
-    Scenario { duration_ns: 86_400 * SECOND, ..fleet::scenario(servers, nodes, policy, 1) }
+    Scenario {
+        duration_ns: 86_400 * SECOND,
+        ..fleet::scenario(servers, nodes, policy, 1)
+    }
 }
 
 fn bench_system(
@@ -138,7 +172,10 @@ impl TimedFleet {
         let warm_up_ticks = setup.ticks.tick_of(WARM_UP_NS);
         let world = spawn_fleet(scenario, setup, Options::default(), Driver::Schedules);
         let mut world = world.expect("the scenario has no trace");
-        world.insert_resource(Stopwatch { started: Instant::now(), total: Duration::ZERO });
+        world.insert_resource(Stopwatch {
+            started: Instant::now(),
+            total: Duration::ZERO,
+        });
 
         let mut schedules = TickSchedules::new(&mut world);
         let (schedule, order) = if Phase::CONTROL.contains(&phase) {
@@ -167,7 +204,10 @@ impl TimedFleet {
         let end = self.world.resource::<Clock>().tick + ticks;
         while self.world.resource::<Clock>().tick < end {
             self.schedules.run_tick(&mut self.world);
-            assert!(self.schedules.advance_clock(&mut self.world), "the scenario is too short");
+            assert!(
+                self.schedules.advance_clock(&mut self.world),
+                "the scenario is too short"
+            );
         }
         std::mem::take(&mut self.world.resource_mut::<Stopwatch>().total)
     }

@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("cannot {what} `{}`: {source}", path.display())]
-    Io { what: &'static str, path: PathBuf, source: io::Error },
+    Io {
+        what: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
     /// The command must change before it can succeed.
     #[error("{0}")]
     Refused(String),
@@ -16,7 +20,9 @@ impl StoreError {
     /// Whether it may be gone later, as a full disk may.
     pub fn is_temporary(&self) -> bool {
         use io::ErrorKind as Kind;
-        let Self::Io { source, .. } = self else { return false };
+        let Self::Io { source, .. } = self else {
+            return false;
+        };
         !matches!(
             source.kind(),
             Kind::NotFound

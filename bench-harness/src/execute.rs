@@ -98,7 +98,13 @@ impl Progress {
 impl Job {
     /// The first replication of the first policy.
     pub fn new(scenario: &Scenario) -> Self {
-        let Scenario { engine, heartbeat, nodes, policies, .. } = scenario;
+        let Scenario {
+            engine,
+            heartbeat,
+            nodes,
+            policies,
+            ..
+        } = scenario;
         let rate = Some(scenario.arrivals_per_s()).filter(|rate| !rate.is_nan());
         let lasts_s = scenario.lasts_s(rate.unwrap_or(0.0), 1.0);
         let requests = rate.map_or(TRACE_REQUESTS, |rate| rate * lasts_s);
@@ -106,8 +112,11 @@ impl Job {
         let servers = f64::from(scenario.planned_count());
         let heartbeats = servers * f64::from(receivers) * lasts_s / seconds(heartbeat.interval_ns);
         let busy_ticks = (lasts_s / seconds(engine.tick_ns)).min(requests * TICKS_OF_REQUEST);
-        let steps =
-            if scenario.reports.oracle { lasts_s / seconds(engine.quantum_ns) } else { 0.0 };
+        let steps = if scenario.reports.oracle {
+            lasts_s / seconds(engine.quantum_ns)
+        } else {
+            0.0
+        };
         let truths = servers * f64::from(nodes.count) * steps;
         let request_ns = |policy| {
             REQUEST_NS
@@ -120,10 +129,19 @@ impl Job {
             + heartbeats * HEARTBEAT_NS
             + busy_ticks * TICK_NS
             + truths * TRUTH_NS;
-        let behind = scenario.behind.iter().map(|fleet| Self::new(&fleet.scenario).cost_ns);
+        let behind = scenario
+            .behind
+            .iter()
+            .map(|fleet| Self::new(&fleet.scenario).cost_ns);
         let cost_ns = cost_ns as u64 + behind.sum::<u64>();
         let bytes = memory::estimate(scenario).bytes;
-        Self { subject: 0, replication: 0, cost_ns, bytes, kept_bytes: 0 }
+        Self {
+            subject: 0,
+            replication: 0,
+            cost_ns,
+            bytes,
+            kept_bytes: 0,
+        }
     }
 }
 
@@ -132,7 +150,10 @@ impl Executor {
     pub fn new(threads: Option<usize>) -> Self {
         let cores = || thread::available_parallelism().map_or(1, Into::into);
         Self {
-            threads: threads.filter(|threads| *threads > 0).unwrap_or_else(cores).min(THREADS_MAX),
+            threads: threads
+                .filter(|threads| *threads > 0)
+                .unwrap_or_else(cores)
+                .min(THREADS_MAX),
             memory_bytes: Memory::now().map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
             stop: Arc::default(),
             progress: Progress::default(),
@@ -156,7 +177,9 @@ impl Executor {
         // Runs are independent, so they come first; threads left over work inside a run.
         let threads = (self.threads / workers).max(1);
         self.progress.runs.fetch_add(jobs.len() as u64, Relaxed);
-        self.progress.cost_ns.fetch_add(jobs.iter().map(|job| job.cost_ns).sum(), Relaxed);
+        self.progress
+            .cost_ns
+            .fetch_add(jobs.iter().map(|job| job.cost_ns).sum(), Relaxed);
         let (finished, results) = mpsc::channel();
         let (make, finished) = (&make, &finished);
         let (mut running, mut used_bytes, mut is_whole) = (0, 0, true);
@@ -177,7 +200,9 @@ impl Executor {
                         let made = catch_unwind(AssertUnwindSafe(|| {
                             on_threads(threads, || make(job, threads))
                         }));
-                        finished.send((job, made)).expect("the results are received below");
+                        finished
+                            .send((job, made))
+                            .expect("the results are received below");
                     };
                     // If the system gives no thread, this one does the work.
                     if workers == 1 || thread::Builder::new().spawn_scoped(scope, work).is_err() {
@@ -220,24 +245,40 @@ impl Executor {
             _ => None,
         };
         let series_ns = self.server_series.then(|| series_interval_ns(scenario));
-        let frame_ns = frames.as_ref().map(|frames| frames.interval_ns).or(series_ns);
-        let options = Options { threads, trace, frame_ns, ..Options::default() };
+        let frame_ns = frames
+            .as_ref()
+            .map(|frames| frames.interval_ns)
+            .or(series_ns);
+        let options = Options {
+            threads,
+            trace,
+            frame_ns,
+            ..Options::default()
+        };
         let mut simulation = Simulation::new(scenario, policy, job.replication, options)?;
         let mut told_ns = 0;
         let mut tell = |share: f64| {
             let done_ns = (job.cost_ns as f64 * share.min(1.0)) as u64;
-            self.progress.done_ns.fetch_add(done_ns.saturating_sub(told_ns), Relaxed);
+            self.progress
+                .done_ns
+                .fetch_add(done_ns.saturating_sub(told_ns), Relaxed);
             told_ns = told_ns.max(done_ns);
         };
         let mut memory = MemoryWatch::default();
         let mut goes_on = true;
         while goes_on {
             goes_on = simulation.advance()?;
-            let is_wanted = frames.as_mut().is_none_or(|to| (to.each)(simulation.take_frames()));
+            let is_wanted = frames
+                .as_mut()
+                .is_none_or(|to| (to.each)(simulation.take_frames()));
             if !is_wanted || self.stop.load(Relaxed) {
                 return Ok(None);
             }
-            memory.look(&mut simulation, scenario, self.progress.running.load(Relaxed))?;
+            memory.look(
+                &mut simulation,
+                scenario,
+                self.progress.running.load(Relaxed),
+            )?;
             tell(simulation.now_ns() as f64 / scenario.duration_ns.max(1) as f64);
         }
         tell(1.0);
@@ -247,13 +288,25 @@ impl Executor {
 
 /// Length of the intervals of `server_series.csv`: a sample interval, or several of them if there are many servers or runs.
 pub fn series_interval_ns(scenario: &Scenario) -> Nanos {
-    let Scenario { duration_ns, engine, replications, replications_max, .. } = scenario;
-    let runs = if scenario.target.is_empty() { replications } else { replications_max };
+    let Scenario {
+        duration_ns,
+        engine,
+        replications,
+        replications_max,
+        ..
+    } = scenario;
+    let runs = if scenario.target.is_empty() {
+        replications
+    } else {
+        replications_max
+    };
     let rows_per_sample = u64::from(scenario.server_count())
         .saturating_mul((*runs).into())
         .saturating_mul(scenario.policies.len() as u64);
     let rows = rows_per_sample.saturating_mul(duration_ns / engine.sample_interval_ns);
-    engine.sample_interval_ns.saturating_mul(rows.div_ceil(SERVER_ROWS).max(1))
+    engine
+        .sample_interval_ns
+        .saturating_mul(rows.div_ceil(SERVER_ROWS).max(1))
 }
 
 /// Does the work on a thread of a pool of this size, which the engine then uses.
@@ -283,7 +336,10 @@ mod tests {
     }
 
     fn executor(threads: usize) -> Executor {
-        Executor { memory_bytes: 100, ..Executor::new(Some(threads)) }
+        Executor {
+            memory_bytes: 100,
+            ..Executor::new(Some(threads))
+        }
     }
 
     /// Goal: the estimate is right to a factor of 4, compared with a similar run.
@@ -296,21 +352,36 @@ mod tests {
                 nodes.count = 10
                 servers = [{ count = 1000, capacity = 4, service.constant.mean = '10ms' }]
                 workload.arrivals.poisson.rate = '50%'";
-            let changes = changes.iter().map(|(key, value)| (key.to_string(), value.to_string()));
+            let changes = changes
+                .iter()
+                .map(|(key, value)| (key.to_string(), value.to_string()));
             let scenario = Scenario::parse(text, &changes.collect::<Vec<_>>(), &|_| unreachable!());
             Job::new(&scenario.expect("valid")).cost_ns as f64
         };
-        let overload =
-            [("workload.arrivals.poisson.rate", "300%"), ("servers.0.backlog", "unbounded")];
+        let overload = [
+            ("workload.arrivals.poisson.rate", "300%"),
+            ("servers.0.backlog", "unbounded"),
+        ];
         // The last column is measured.
         for (changes, than, times) in [
-            (&[("policy", "{ least_time = { inflight = true } }")][..], &[][..], 17.0),
-            (&[("policy", "{ c3 = { replicas = 'all' } }")], &[("policy", "c3")], 16.0),
+            (
+                &[("policy", "{ least_time = { inflight = true } }")][..],
+                &[][..],
+                17.0,
+            ),
+            (
+                &[("policy", "{ c3 = { replicas = 'all' } }")],
+                &[("policy", "c3")],
+                16.0,
+            ),
             (&[("view.oracle", "true")], &[], 8.0),
             (&overload, &[overload[0], overload[1], ("drain", "0s")], 2.0),
         ] {
             let estimate = cost_ns(changes) / cost_ns(than);
-            assert!((0.25..4.0).contains(&(estimate / times)), "{changes:?}: {estimate}");
+            assert!(
+                (0.25..4.0).contains(&(estimate / times)),
+                "{changes:?}: {estimate}"
+            );
         }
     }
 
@@ -344,11 +415,24 @@ mod tests {
 
     #[test]
     fn an_error_or_a_stop_ends_it_early() {
-        let fails = |job: Job, _| if job.subject == 1 { Err("no") } else { Ok(Some(())) };
+        let fails = |job: Job, _| {
+            if job.subject == 1 {
+                Err("no")
+            } else {
+                Ok(Some(()))
+            }
+        };
         let executor = executor(2);
-        assert_eq!(executor.run_all(jobs(&[(1, 1); 9]), fails, |_, ()| Ok(())), Err("no"));
+        assert_eq!(
+            executor.run_all(jobs(&[(1, 1); 9]), fails, |_, ()| Ok(())),
+            Err("no")
+        );
         executor.stop.store(true, Relaxed);
-        let made = executor.run_all(jobs(&[(1, 1)]), |_, _| Ok::<_, ()>(Some(())), |_, ()| Ok(()));
+        let made = executor.run_all(
+            jobs(&[(1, 1)]),
+            |_, _| Ok::<_, ()>(Some(())),
+            |_, ()| Ok(()),
+        );
         assert_eq!(made, Ok(false));
     }
 }

@@ -35,16 +35,29 @@ pub struct Sample {
 
 /// What a scenario or sweep file shows: the first sentence of its comment.
 pub fn about(text: &str) -> String {
-    let comment = text.lines().map_while(|line| line.strip_prefix('#')).map(str::trim);
+    let comment = text
+        .lines()
+        .map_while(|line| line.strip_prefix('#'))
+        .map(str::trim);
     let comment = comment.collect::<Vec<_>>().join(" ");
-    let end = [". ", "? "].iter().filter_map(|end| comment.find(end)).min();
-    end.map_or(comment.as_str(), |end| &comment[..=end]).to_owned()
+    let end = [". ", "? "]
+        .iter()
+        .filter_map(|end| comment.find(end))
+        .min();
+    end.map_or(comment.as_str(), |end| &comment[..=end])
+        .to_owned()
 }
 
 pub fn samples(folder: &str) -> impl Iterator<Item = Sample> {
     DATA.iter().filter_map(move |(path, _)| {
-        let name = path.strip_prefix(folder)?.strip_prefix('/')?.strip_suffix(".toml")?;
-        Some(Sample { name, text: text(path) })
+        let name = path
+            .strip_prefix(folder)?
+            .strip_prefix('/')?
+            .strip_suffix(".toml")?;
+        Some(Sample {
+            name,
+            text: text(path),
+        })
     })
 }
 
@@ -59,18 +72,27 @@ pub fn questions() -> Vec<(String, Vec<Sample>)> {
     let file: BTreeMap<String, Vec<Question>> = toml::from_str(text("samples.toml")).expect("TOML");
     let named = |name: &String| samples(SCENARIOS).find(|one| one.name == name).expect(name);
     let questions = file.into_values().flatten();
-    questions.map(|one| (one.text, one.samples.iter().map(named).collect())).collect()
+    questions
+        .map(|one| (one.text, one.samples.iter().map(named).collect()))
+        .collect()
 }
 
 /// The path of a sample, for the functions below.
 pub fn sample(folder: &str, name: &str) -> Option<PathBuf> {
     let sample = samples(folder).find(|sample| sample.name == name)?;
-    Some(Path::new(INSIDE).join(folder).join(format!("{}.toml", sample.name)))
+    Some(
+        Path::new(INSIDE)
+            .join(folder)
+            .join(format!("{}.toml", sample.name)),
+    )
 }
 
 /// The text of a file of `data/` that is inside the program.
 pub fn text(path: &str) -> &'static str {
-    let (_, bytes) = DATA.iter().find(|(known, _)| *known == path).expect("a file of data/");
+    let (_, bytes) = DATA
+        .iter()
+        .find(|(known, _)| *known == path)
+        .expect("a file of data/");
     str::from_utf8(bytes).expect("a text")
 }
 
@@ -124,14 +146,20 @@ impl NamedFiles {
         }
         let path = self.path.with_file_name(name);
         let text = read(&path).map_err(|error| cannot_read(&path, &error))?;
-        self.texts.borrow_mut().insert(name.to_owned(), text.clone());
+        self.texts
+            .borrow_mut()
+            .insert(name.to_owned(), text.clone());
         Ok(text)
     }
 }
 
 /// Makes sure that a file, or the names in a folder, survive a loss of power. Only Unix can do that without write access.
 pub fn sync(path: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(path)?.sync_all() } else { Ok(()) }
+    if cfg!(unix) {
+        File::open(path)?.sync_all()
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether a file may be written: it is new, empty, or begins with `start`, as those that lbsim wrote there before. Else an
@@ -165,7 +193,9 @@ pub fn new_file<'n>() -> tempfile::Builder<'n, 'n> {
 
 /// Starts a file that will be called `path` once it is whole.
 pub fn begin(path: &Path) -> Result<NamedTempFile, StoreError> {
-    let file = new_file().prefix(UNFINISHED).tempfile_in(path.with_file_name(""));
+    let file = new_file()
+        .prefix(UNFINISHED)
+        .tempfile_in(path.with_file_name(""));
     let file = file.map_err(failed("write", path))?;
     // The lock shows other processes that the file is not abandoned.
     let _ = file.as_file().try_lock();
@@ -215,13 +245,18 @@ pub fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
 }
 
 pub fn is_unfinished(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED))
+    path.file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED))
 }
 
 /// Removes those of these files whose processes have ended: their locks end with them. On systems without locks they stay.
 pub fn remove_abandoned<'p>(paths: impl Iterator<Item = &'p PathBuf>) {
     for path in paths {
-        if OpenOptions::new().write(true).open(path).is_ok_and(|file| file.try_lock().is_ok()) {
+        if OpenOptions::new()
+            .write(true)
+            .open(path)
+            .is_ok_and(|file| file.try_lock().is_ok())
+        {
             let _ = fs::remove_file(path);
         }
     }

@@ -61,7 +61,11 @@ pub struct Film<'a> {
 
 /// How many runs a film shows: one for each policy, or the one in which the fleets are.
 pub fn runs(scenario: &Scenario) -> usize {
-    if scenario.behind.is_empty() { scenario.policies.len() } else { 1 }
+    if scenario.behind.is_empty() {
+        scenario.policies.len()
+    } else {
+        1
+    }
 }
 
 /// From the front to the back.
@@ -83,7 +87,9 @@ fn frames(scenario: &Scenario) -> u64 {
 /// An error if the scenario is too long for a film.
 pub fn error(scenario: &Scenario) -> Option<ConfigError> {
     let duration_s = seconds(scenario.duration_ns);
-    let requests_per_s = fleets(scenario).filter_map(Scenario::offered_per_s).sum::<f64>();
+    let requests_per_s = fleets(scenario)
+        .filter_map(Scenario::offered_per_s)
+        .sum::<f64>();
     let requests = requests_per_s * duration_s;
     let frame_bytes = |fleet: &Scenario| FRAME_BYTES + SERVER_BYTES * fleet.server_count() as usize;
     let frame_bytes = fleets(scenario).map(frame_bytes).sum::<usize>() * runs(scenario);
@@ -94,7 +100,11 @@ pub fn error(scenario: &Scenario) -> Option<ConfigError> {
         0.0 => "less traffic, or fewer servers".to_owned(),
         longest_s => format!("up to {longest_s}s with this load and fleet"),
     };
-    (share < 1.0).then(|| error.allowed(allowed).fix("`lbsim run` simulates it without pictures"))
+    (share < 1.0).then(|| {
+        error
+            .allowed(allowed)
+            .fix("`lbsim run` simulates it without pictures")
+    })
 }
 
 /// Simulates all policies at the same time and writes the film. If writing fails, the simulations end.
@@ -102,12 +112,19 @@ pub fn write(film: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io
     let mut out = BufWriter::with_capacity(1 << 16, out);
     writeln!(out, "{}", header(film.scenario, film.toml))?;
     out.flush()?;
-    let together = TOGETHER * if film.run.is_some() { 1 } else { runs(film.scenario) };
+    let together = TOGETHER
+        * if film.run.is_some() {
+            1
+        } else {
+            runs(film.scenario)
+        };
     let (mut written, mut number) = (Ok(()), 0);
     let mut write = |frame: Vec<u8>| {
         number += 1;
         let is_last = number % together == 0;
-        written = out.write_all(&frame).and_then(|()| if is_last { out.flush() } else { Ok(()) });
+        written = out
+            .write_all(&frame)
+            .and_then(|()| if is_last { out.flush() } else { Ok(()) });
         written.is_ok()
     };
     let results = match film.run {
@@ -138,14 +155,18 @@ fn simulate_all(film: &Film<'_>, executor: &Executor, each: &mut EachFrame<'_>) 
         let runs = (0..runs(film.scenario)).map(|policy| {
             let (sender, frames) = sync_channel(AHEAD);
             let mut send = move |frame| sender.send(frame).is_ok();
-            (frames, scope.spawn(move || simulate(film, executor, policy, &mut send)))
+            (
+                frames,
+                scope.spawn(move || simulate(film, executor, policy, &mut send)),
+            )
         });
         let (frames, runs): (Vec<_>, Vec<_>) = runs.unzip();
         while frames.iter().all(|run| run.recv().is_ok_and(&mut *each)) {}
         // Without receivers, the other runs end too.
         drop(frames);
         let runs = runs.into_iter().map(ScopedJoinHandle::join);
-        runs.map(|run| run.unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        runs.map(|run| run.unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
     })
 }
 
@@ -155,20 +176,32 @@ fn simulate(
     policy: usize,
     each: &mut EachFrame<'_>,
 ) -> Ended {
-    let Film { scenario, traces, .. } = *film;
+    let Film {
+        scenario, traces, ..
+    } = *film;
     let job = Job::new(scenario);
     let most = (executor.threads / runs(scenario)).max(1);
     let threads = ((job.cost_ns / WORK_NS) as usize).clamp(1, most);
     let mut all = |frames: Vec<Frame>| frames.iter().all(|frame| each(encode(frame)));
-    let frames = Frames { interval_ns: frame_ns(scenario), each: &mut all };
+    let frames = Frames {
+        interval_ns: frame_ns(scenario),
+        each: &mut all,
+    };
     let run = on_threads(threads, || {
         executor.run(&job, scenario, policy, threads, traces, Some(frames))
     })?;
     Ok(run.map(|run| {
         let outcome = Ok(Figures::of(scenario, &run));
-        let run = Run { replication: run.replication, outcome, details: None };
+        let run = Run {
+            replication: run.replication,
+            outcome,
+            details: None,
+        };
         let scenario = Arc::new(scenario.clone());
-        let point = Point { runs: vec![run], ..Point::new(scenario, policy, String::new()) };
+        let point = Point {
+            runs: vec![run],
+            ..Point::new(scenario, policy, String::new())
+        };
         point_json(&point, &METRICS.iter().collect::<Vec<_>>())
     }))
 }
@@ -176,7 +209,11 @@ fn simulate(
 fn encode(frame: &Frame) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FRAME_BYTES + SERVER_BYTES * frame.servers.len());
     for ns in [frame.latency_p50_ns, frame.latency_p99_ns] {
-        let ms = if ns == 0 { f32::NAN } else { ns as f32 / MILLISECOND as f32 };
+        let ms = if ns == 0 {
+            f32::NAN
+        } else {
+            ns as f32 / MILLISECOND as f32
+        };
         bytes.extend(ms.to_le_bytes());
     }
     let ended = frame.counts.by_outcome.iter().sum::<u64>();
@@ -185,7 +222,10 @@ fn encode(frame: &Frame) -> Vec<u8> {
         bytes.extend(u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
     }
     for server in &frame.servers {
-        for count in [server.active + server.waiting + server.hanging, server.picks] {
+        for count in [
+            server.active + server.waiting + server.hanging,
+            server.picks,
+        ] {
             bytes.extend(u16::try_from(count).unwrap_or(u16::MAX).to_le_bytes());
         }
         bytes.push(server.condition as u8);
@@ -198,9 +238,14 @@ fn header(scenario: &Scenario, toml: &str) -> Value {
     let file: toml::Table = toml.parse().unwrap_or_default();
     let labels = policy_labels(scenario).into_iter().enumerate();
     let policies = labels.map(|(policy, label)| side(scenario, &file, policy, &label));
-    let sides: Vec<Value> =
-        if scenario.behind.is_empty() { policies.collect() } else { layers(scenario, &file) };
-    let load = scenario.offered_per_s().map(|rate| rate / scenario.capacity_per_s());
+    let sides: Vec<Value> = if scenario.behind.is_empty() {
+        policies.collect()
+    } else {
+        layers(scenario, &file)
+    };
+    let load = scenario
+        .offered_per_s()
+        .map(|rate| rate / scenario.capacity_per_s());
     let overload = load.filter(|load| *load >= 1.0 && !scenario.is_scaled()).map(|load| {
         format!("The load is {:.0} % of the capacity: queues grow until requests are refused or time out.", 100.0 * load)
     });
@@ -258,16 +303,28 @@ fn layers(scenario: &Scenario, file: &toml::Table) -> Vec<Value> {
         side
     };
     let behind = scenario.behind.iter().enumerate().map(|(place, fleet)| {
-        let tables = file.get("fleet").and_then(|fleets| fleets.get(&fleet.name)?.as_table());
-        layer(&fleet.name, &scenario.to_run(place), tables.unwrap_or(&toml::Table::new()))
+        let tables = file
+            .get("fleet")
+            .and_then(|fleets| fleets.get(&fleet.name)?.as_table());
+        layer(
+            &fleet.name,
+            &scenario.to_run(place),
+            tables.unwrap_or(&toml::Table::new()),
+        )
     });
-    std::iter::once(layer(FRONT, scenario, file)).chain(behind).collect()
+    std::iter::once(layer(FRONT, scenario, file))
+        .chain(behind)
+        .collect()
 }
 
 /// A policy, and what holds under it: real systems have values of their own.
 fn side(scenario: &Scenario, file: &toml::Table, policy: usize, label: &str) -> Value {
     let config = &scenario.policies[policy];
-    let Balancer { attempts, has_reports, .. } = scenario.balancer(policy);
+    let Balancer {
+        attempts,
+        has_reports,
+        ..
+    } = scenario.balancer(policy);
     let milliseconds = |ns: Nanos| ns as f64 / MILLISECOND as f64;
     let policies = file.get("policy").or_else(|| file.get(SYSTEM));
     json!({
@@ -297,7 +354,10 @@ fn event(scenario: &Scenario, number: usize, fault: &Fault) -> Value {
     let (of, ids) = fault.whom(scenario, number);
     let (silent, factor) = match fault.kind {
         FaultKind::Crash { silent, .. } | FaultKind::Flap { silent, .. } => (silent, None),
-        FaultKind::Slow { slowdown: Slowdown::Factor(factor), .. } => (false, Some(factor)),
+        FaultKind::Slow {
+            slowdown: Slowdown::Factor(factor),
+            ..
+        } => (false, Some(factor)),
         _ => (false, None),
     };
     json!({
@@ -331,7 +391,12 @@ mod tests {
     }
 
     fn film(scenario: &Scenario) -> Film<'_> {
-        Film { scenario, toml: "", traces: &|_| Err("there is none".to_owned()), run: None }
+        Film {
+            scenario,
+            toml: "",
+            traces: &|_| Err("there is none".to_owned()),
+            run: None,
+        }
     }
 
     #[test]
@@ -372,9 +437,19 @@ mod tests {
         let header: Value = serde_json::from_slice(header).expect("JSON");
         rest = &rest[1..];
         let sides = header["sides"].as_array().expect("sides");
-        let fleets = sides.iter().map(|side| (&side["fleet"]["name"], &side["policy"]));
-        let fleets = fleets.map(|(name, policy)| format!("{name} {policy}")).collect::<Vec<_>>();
-        assert_eq!(fleets, [r#""front" "round_robin""#, r#""database" "least_connections""#]);
+        let fleets = sides
+            .iter()
+            .map(|side| (&side["fleet"]["name"], &side["policy"]));
+        let fleets = fleets
+            .map(|(name, policy)| format!("{name} {policy}"))
+            .collect::<Vec<_>>();
+        assert_eq!(
+            fleets,
+            [
+                r#""front" "round_robin""#,
+                r#""database" "least_connections""#
+            ]
+        );
         assert_eq!(sides[1]["fleet"]["events"][0]["kind"], "fail_fast");
         let mut arrived = [0, 0];
         for frame in 0..2 * frames(&scenario) as usize {
@@ -398,7 +473,11 @@ mod tests {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             thread::sleep(Duration::from_millis(100));
             self.1.push(self.0.progress.done_ns.load(Relaxed));
-            if self.1.len() > 2 { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(bytes.len()) }
+            if self.1.len() > 2 {
+                Err(io::ErrorKind::BrokenPipe.into())
+            } else {
+                Ok(bytes.len())
+            }
         }
 
         fn flush(&mut self) -> io::Result<()> {

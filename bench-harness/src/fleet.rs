@@ -25,7 +25,10 @@ pub fn benchmark(
     let requests = requests.max(REQUESTS_PER_SERVER_MIN * u64::from(servers));
     // A run normally continues until its slowest request ends. Under a policy that herds, that
     // can make it 80 times longer.
-    Ok(Scenario { drain_ns: 0, ..parse(servers, nodes, policy, requests)? })
+    Ok(Scenario {
+        drain_ns: 0,
+        ..parse(servers, nodes, policy, requests)?
+    })
 }
 
 fn parse(

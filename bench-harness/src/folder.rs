@@ -46,7 +46,9 @@ const PART_TABLES: [PartTable; 4] = [
     ("servers.csv", SERVER_COLUMNS, |run| run.servers.len()),
     ("nodes.csv", NODE_COLUMNS, |run| run.nodes.len()),
     ("timeseries.csv", SERIES_COLUMNS, |run| run.series.len()),
-    ("server_series.csv", SERVER_SERIES_COLUMNS, |run| run.frames.len() * run.servers.len()),
+    ("server_series.csv", SERVER_SERIES_COLUMNS, |run| {
+        run.frames.len() * run.servers.len()
+    }),
 ];
 
 /// Makes the folder for the results of a plan, or finds the one of the same scenario or sweep.
@@ -65,7 +67,11 @@ pub fn open(folder: &Path, plan: &Plan) -> Result<(), StoreError> {
     // Other processes write the manifest before all other files, so it is looked for last.
     if let Some(theirs) = inputs(&manifest(folder)) {
         let name = |inputs: &Inputs| {
-            let sweep = inputs.sweep.as_ref()?.parse::<toml::Table>().unwrap_or_default();
+            let sweep = inputs
+                .sweep
+                .as_ref()?
+                .parse::<toml::Table>()
+                .unwrap_or_default();
             Some(sweep.get("name").cloned())
         };
         return match (name(&theirs), name(&plan.inputs)) {
@@ -94,7 +100,9 @@ fn inputs(manifest: &Value) -> Option<Inputs> {
 
 fn write_manifest(folder: &Path, manifest: &Value) -> Result<(), StoreError> {
     let text = serde_json::to_string_pretty(manifest).expect("texts and numbers") + "\n";
-    write_whole(&folder.join(MANIFEST), |file| file.write_all(text.as_bytes()))
+    write_whole(&folder.join(MANIFEST), |file| {
+        file.write_all(text.as_bytes())
+    })
 }
 
 /// Reads the results of one scenario or sweep, whose runs may be in several folders.
@@ -158,12 +166,24 @@ pub fn write(
         "inputs": results.inputs,
         "files": files,
     });
-    let Value::Object(manifest) = manifest else { unreachable!("it is written as one") };
-    write_manifest(folder, &manifest.into_iter().chain(about).collect::<Map<_, _>>().into())?;
+    let Value::Object(manifest) = manifest else {
+        unreachable!("it is written as one")
+    };
+    write_manifest(
+        folder,
+        &manifest
+            .into_iter()
+            .chain(about)
+            .collect::<Map<_, _>>()
+            .into(),
+    )?;
     // What an earlier command has written and this one has not.
     let written = BTreeSet::<String>::deserialize(&before["files"]).unwrap_or_default();
     for name in written.iter().filter(|name| !files.contains(name)) {
-        if Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
+        if Path::new(name)
+            .components()
+            .all(|part| matches!(part, Component::Normal(_)))
+        {
             let _ = fs::remove_file(folder.join(name));
         }
     }
@@ -171,7 +191,12 @@ pub fn write(
     if results.inputs.sweep.is_none() {
         remove_abandoned(runs.foreign.iter());
     }
-    remove_abandoned(files::list(folder).unwrap_or_default().iter().filter(|p| is_unfinished(p)));
+    remove_abandoned(
+        files::list(folder)
+            .unwrap_or_default()
+            .iter()
+            .filter(|p| is_unfinished(p)),
+    );
     files::sync(folder).map_err(failed("flush", folder))
 }
 
@@ -202,8 +227,16 @@ fn write_tables(folder: &Path, results: &Results) -> Result<Vec<String>, StoreEr
     }
     let latency = folder.join("latency");
     fs::create_dir_all(&latency).map_err(failed("make", &latency))?;
-    let tags: Vec<String> = results.points.iter().map(|point| tag(&point.policy)).collect();
-    for (point, tag) in results.points.iter().zip(distinct(tags.iter().map(String::as_str))) {
+    let tags: Vec<String> = results
+        .points
+        .iter()
+        .map(|point| tag(&point.policy))
+        .collect();
+    for (point, tag) in results
+        .points
+        .iter()
+        .zip(distinct(tags.iter().map(String::as_str)))
+    {
         for run in point.details() {
             let name = format!("latency/{tag}-r{}.hlog", run.replication);
             file(&name, &|out| write_latencies(point, run, out))?;
@@ -214,7 +247,10 @@ fn write_tables(folder: &Path, results: &Results) -> Result<Vec<String>, StoreEr
 
 /// The name of a policy in names of files and in tags: without spaces and the like.
 fn tag(policy: &str) -> String {
-    policy.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_")
+    policy.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c),
+        "_",
+    )
 }
 
 /// Name and cells of the column of an axis. Rates in one unit are numbers: the name then ends with the unit.
@@ -234,9 +270,21 @@ fn axis(key: &str, texts: Vec<String>) -> (String, Vec<String>) {
 
 /// The axes that have columns: `seed` has one anyway.
 fn axes(results: &Results) -> Vec<(String, Vec<String>)> {
-    let texts = |number: usize| results.points.iter().map(|p| p.values[number].clone()).collect();
-    let columns = results.axes.iter().enumerate().filter(|(_, key)| *key != "seed");
-    columns.map(|(number, key)| axis(key, texts(number))).collect()
+    let texts = |number: usize| {
+        results
+            .points
+            .iter()
+            .map(|p| p.values[number].clone())
+            .collect()
+    };
+    let columns = results
+        .axes
+        .iter()
+        .enumerate()
+        .filter(|(_, key)| *key != "seed");
+    columns
+        .map(|(number, key)| axis(key, texts(number)))
+        .collect()
 }
 
 fn header<'a>(
@@ -247,8 +295,11 @@ fn header<'a>(
     parts: &'a [Key],
 ) -> impl Iterator<Item = String> + 'a {
     let names = |keys: &'a [Key]| keys.iter().map(|key| key.name.to_owned());
-    let columns =
-        metrics.flat_map(|metric| parts.iter().map(|part| format!("{}{}", metric.name, part.name)));
+    let columns = metrics.flat_map(|metric| {
+        parts
+            .iter()
+            .map(|part| format!("{}{}", metric.name, part.name))
+    });
     let axes = axes.iter().map(|(name, _)| name.clone());
     names(start).chain(axes).chain(names(keys)).chain(columns)
 }
@@ -257,18 +308,38 @@ fn header<'a>(
 fn start(number: usize, axes: &[(String, Vec<String>)], point: &Point) -> Vec<String> {
     let axes = axes.iter().map(|(_, cells)| cells[number].clone());
     let Scenario { name, seed, .. } = &*point.scenario;
-    let keys = [name.clone(), point.policy.clone(), point.params(), seed.to_string()];
-    [number.to_string()].into_iter().chain(axes).chain(keys).collect()
+    let keys = [
+        name.clone(),
+        point.policy.clone(),
+        point.params(),
+        seed.to_string(),
+    ];
+    [number.to_string()]
+        .into_iter()
+        .chain(axes)
+        .chain(keys)
+        .collect()
 }
 
 /// Every metric, a row a run.
 pub fn runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let (mut csv, axes) = (csv::Writer::from_writer(out), axes(results));
-    csv.write_record(header(&[POINT_KEY], &axes, &RUN_KEYS, METRICS.iter(), &POINT_PARTS[..1]))?;
+    csv.write_record(header(
+        &[POINT_KEY],
+        &axes,
+        &RUN_KEYS,
+        METRICS.iter(),
+        &POINT_PARTS[..1],
+    ))?;
     for (number, point) in results.points.iter().enumerate() {
         let start = start(number, &axes, point);
         let verdict = point.verdict_word();
-        for Run { replication, outcome, .. } in &point.runs {
+        for Run {
+            replication,
+            outcome,
+            ..
+        } in &point.runs
+        {
             let figures = outcome.as_ref().ok();
             let known = |text: String| figures.map_or_else(String::new, |_| text);
             let keys = [
@@ -291,11 +362,19 @@ pub fn points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let (mut csv, axes) = (csv::Writer::from_writer(out), axes(results));
     let metrics = results.reported();
     let columns = metrics.iter().copied();
-    csv.write_record(header(&[POINT_KEY], &axes, &POINT_KEYS, columns, &POINT_PARTS))?;
+    csv.write_record(header(
+        &[POINT_KEY],
+        &axes,
+        &POINT_KEYS,
+        columns,
+        &POINT_PARTS,
+    ))?;
     for (number, point) in results.points.iter().enumerate() {
         let counts = [point.runs.len(), point.failed()].map(|count| count.to_string());
         let verdict = point.verdict_word();
-        let values = metrics.iter().flat_map(|m| interval_cells(point.estimate(m.name).as_ref()));
+        let values = metrics
+            .iter()
+            .flat_map(|m| interval_cells(point.estimate(m.name).as_ref()));
         let start = start(number, &axes, point).into_iter();
         csv.write_record(start.chain(counts).chain([verdict]).chain(values))?;
     }
@@ -307,12 +386,25 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     let (mut csv, axes) = (csv::Writer::from_writer(out), axes(results));
     let metrics = results.reported();
     let keys = [POINT_KEY, BASELINE_KEY];
-    csv.write_record(header(&keys, &axes, &PAIRED_KEYS, metrics.iter().copied(), &PAIRED_PARTS))?;
+    csv.write_record(header(
+        &keys,
+        &axes,
+        &PAIRED_KEYS,
+        metrics.iter().copied(),
+        &PAIRED_PARTS,
+    ))?;
     for (number, point) in results.points.iter().enumerate() {
-        let Some(other) = point.baseline.filter(|other| *other != number) else { continue };
+        let Some(other) = point.baseline.filter(|other| *other != number) else {
+            continue;
+        };
         let baseline = &results.points[other];
         let finished = |point: &Point| -> BTreeSet<u32> {
-            point.runs.iter().filter(|run| run.outcome.is_ok()).map(|run| run.replication).collect()
+            point
+                .runs
+                .iter()
+                .filter(|run| run.outcome.is_ok())
+                .map(|run| run.replication)
+                .collect()
         };
         let pairs = finished(point).intersection(&finished(baseline)).count();
         let start = [number.to_string(), other.to_string()].into_iter();
@@ -320,9 +412,18 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let values = metrics.iter().flat_map(|metric| {
             let difference = point.difference(baseline, metric.name);
             let [mean, low, high] = interval_cells(difference.as_ref().map(|d| &d.interval));
-            [mean, low, high, cell(difference.and_then(|found| found.variance_reduction))]
+            [
+                mean,
+                low,
+                high,
+                cell(difference.and_then(|found| found.variance_reduction)),
+            ]
         });
-        csv.write_record(start.chain([point.policy.clone(), pairs.to_string()]).chain(values))?;
+        csv.write_record(
+            start
+                .chain([point.policy.clone(), pairs.to_string()])
+                .chain(values),
+        )?;
     }
     csv.flush()
 }
@@ -332,11 +433,16 @@ fn parts_csv(results: &Results, table: PartTable, out: &mut dyn Write) -> io::Re
     let mut csv = csv::Writer::from_writer(out);
     let keys = PART_KEYS.iter().map(|key| key.name);
     csv.write_record(keys.chain(columns.iter().map(|column| column.name)))?;
-    for (point, run) in results.points.iter().flat_map(|p| p.details().map(move |run| (p, run))) {
+    for (point, run) in results
+        .points
+        .iter()
+        .flat_map(|p| p.details().map(move |run| (p, run)))
+    {
         let keys = [point.policy.clone(), run.replication.to_string()];
         for part in 0..parts(run) {
-            let values =
-                columns.iter().map(|column| cell((column.get)(&point.scenario, run, part)));
+            let values = columns
+                .iter()
+                .map(|column| cell((column.get)(&point.scenario, run, part)));
             csv.write_record(keys.iter().cloned().chain(values))?;
         }
     }
@@ -369,12 +475,19 @@ fn write_latencies(point: &Point, run: &RunResult, mut out: &mut dyn Write) -> i
 
 fn interval_cells(interval: Option<&Interval>) -> [String; 3] {
     let mean = interval.map(|interval| interval.mean);
-    [mean, interval.and_then(Interval::low), interval.and_then(Interval::high)].map(cell)
+    [
+        mean,
+        interval.and_then(Interval::low),
+        interval.and_then(Interval::high),
+    ]
+    .map(cell)
 }
 
 /// The shortest text that reads back as the same number; nothing for an unknown one.
 fn cell(value: Option<f64>) -> String {
-    value.filter(|value| value.is_finite()).map_or_else(String::new, |value| value.to_string())
+    value
+        .filter(|value| value.is_finite())
+        .map_or_else(String::new, |value| value.to_string())
 }
 
 #[cfg(test)]
@@ -412,7 +525,10 @@ mod tests {
             (&["10", "0"], "", "10 0"),
         ] {
             let (name, found) = axis("a.b", values.iter().map(ToString::to_string).collect());
-            assert_eq!((name, found.join(" ")), (format!("a.b{suffix}"), cells.to_owned()));
+            assert_eq!(
+                (name, found.join(" ")),
+                (format!("a.b{suffix}"), cells.to_owned())
+            );
         }
     }
 }

@@ -47,8 +47,14 @@ impl Grid {
                 for policy in axis(&policies, defaults.policies) {
                     for threads in axis(&self.threads, &defaults.threads) {
                         let (policy, requests) = (policy.to_owned(), self.requests);
-                        let cell =
-                            Cell { servers, nodes, policy, threads, general: false, requests };
+                        let cell = Cell {
+                            servers,
+                            nodes,
+                            policy,
+                            threads,
+                            general: false,
+                            requests,
+                        };
                         cell.scenario()?;
                         cells.push(cell);
                     }
@@ -62,7 +68,13 @@ impl Grid {
 impl Defaults {
     /// The command-line options that select these values, for help texts.
     pub fn options(&self) -> String {
-        let list = |values: &[u32]| values.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+        let list = |values: &[u32]| {
+            values
+                .iter()
+                .map(u32::to_string)
+                .collect::<Vec<_>>()
+                .join(",")
+        };
         format!(
             "  --servers {}\n  --nodes {}\n  --policies {}\n  --threads {}",
             list(self.servers),
@@ -75,5 +87,9 @@ impl Defaults {
 
 /// The values of an axis, without duplicates.
 fn axis<T: Copy + PartialEq>(given: &[T], default: &[T]) -> Vec<T> {
-    unique(if given.is_empty() { default } else { given }.iter().copied())
+    unique(
+        if given.is_empty() { default } else { given }
+            .iter()
+            .copied(),
+    )
 }

@@ -21,7 +21,11 @@ const SKIPPED: u8 = 77;
 #[derive(Debug, Args)]
 pub struct InstructionsArgs {
     /// The recorded instructions
-    #[arg(long, value_name = "FILE", default_value = "bench-harness/instructions.csv")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "bench-harness/instructions.csv"
+    )]
     against: PathBuf,
     /// Record the instructions of this build instead of comparing them
     #[arg(long)]
@@ -52,12 +56,28 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
     }
     let mut has_risen = false;
     for record in &mut records {
-        let Record { servers, nodes, general, .. } = *record;
+        let Record {
+            servers,
+            nodes,
+            general,
+            ..
+        } = *record;
         let policy = record.policy.clone();
-        let cell = Cell { servers, nodes, policy, threads: 1, general, requests: 0 };
+        let cell = Cell {
+            servers,
+            nodes,
+            policy,
+            threads: 1,
+            general,
+            requests: 0,
+        };
         let count = cell.count_instructions_per_request()?;
         let change = 100.0 * (count / record.instructions_per_request - 1.0);
-        let change_max = if record.compiler == COMPILER { 5.0 } else { 15.0 };
+        let change_max = if record.compiler == COMPILER {
+            5.0
+        } else {
+            15.0
+        };
         // A record that is not a number fails too.
         let holds = change <= change_max;
         has_risen |= !holds;
@@ -65,7 +85,11 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
             "{servers} servers, {nodes} load balancers, {}{}: {count:.1} instructions per request, \
              {change:+.2} % (at most {change_max:+} %){}",
             record.policy,
-            if general { ", general request loop" } else { "" },
+            if general {
+                ", general request loop"
+            } else {
+                ""
+            },
             match change {
                 _ if !holds => ": TOO MANY",
                 // Otherwise the old record would allow a later rise.
@@ -78,7 +102,9 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
     }
     if args.record {
         let mut writer = csv::Writer::from_path(&args.against)?;
-        records.iter().try_for_each(|record| writer.serialize(record))?;
+        records
+            .iter()
+            .try_for_each(|record| writer.serialize(record))?;
         writer.flush()?;
     } else if has_risen {
         println!(

@@ -4,7 +4,10 @@
 //! only the run that it was simulating. A line is a JSON list of a key, a checksum of the value, and the value. One that is broken
 //! is left out.
 
-#![expect(clippy::disallowed_types, reason = "what is written is flushed from time to time")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "what is written is flushed from time to time"
+)]
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -42,7 +45,10 @@ impl Journal {
         let path = journal.join(path.file_name().unwrap_or_default());
         // The lock shows others that this process goes on.
         let _ = file.try_lock();
-        Ok(Self { path, file: Mutex::new((file, Instant::now())) })
+        Ok(Self {
+            path,
+            file: Mutex::new((file, Instant::now())),
+        })
     }
 
     /// Keys have no quotes.
@@ -72,7 +78,11 @@ impl Journal {
 pub fn read(path: &Path, mut each: impl FnMut(&str, &str)) -> Result<(), StoreError> {
     let mut lines = BufReader::new(File::open(path).map_err(failed("read", path))?);
     let mut line = Vec::new();
-    while lines.read_until(b'\n', &mut line).map_err(failed("read", path))? > 0 {
+    while lines
+        .read_until(b'\n', &mut line)
+        .map_err(failed("read", path))?
+        > 0
+    {
         let text = str::from_utf8(&line).ok();
         let parts = text.and_then(|text| text.strip_prefix("[\"")?.strip_suffix("]\n"));
         let parts = parts.and_then(|text| text.split_once("\",\""));

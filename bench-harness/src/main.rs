@@ -1,10 +1,10 @@
 //! `bench-harness`: how fast the engine is, and how its cost grows with the fleet.
 
-mod measure; // time, memory and instructions of one run
 mod grid; // servers x load balancers x policies x threads
-mod speed; // one raw measurement per cell
+mod instructions;
+mod measure; // time, memory and instructions of one run
 mod scale; // scalability curves: repeats, speedups, resuming
-mod instructions; // the check: a request must not need more instructions than recorded
+mod speed; // one raw measurement per cell // the check: a request must not need more instructions than recorded
 
 use std::process::ExitCode;
 

@@ -3,7 +3,10 @@
 //! Peak memory belongs to a process, so each run of a grid gets a new process. That process is
 //! `bench-harness speed` with a grid of one cell.
 
-#![expect(clippy::disallowed_types, reason = "speed is measured against the wall clock")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "speed is measured against the wall clock"
+)]
 
 use std::fmt;
 use std::process::Command;
@@ -61,16 +64,28 @@ impl Cell {
     /// # Errors
     /// The policy does not exist, or it cannot run on this fleet.
     pub fn scenario(&self) -> Result<Scenario, Failure> {
-        let Self { servers, nodes, policy, requests, .. } = self;
+        let Self {
+            servers,
+            nodes,
+            policy,
+            requests,
+            ..
+        } = self;
         if PolicyConfig::called(policy).is_none() {
             return Err(format!("unknown policy `{policy}`; see `lbsim list policies`").into());
         }
         let mut scenario =
             fleet::benchmark(*servers, *nodes, policy, *requests).map_err(|errors| {
                 let error = &errors[0];
-                let allowed = error.allowed.as_ref().map(|values| format!("; allowed: {values}"));
+                let allowed = error
+                    .allowed
+                    .as_ref()
+                    .map(|values| format!("; allowed: {values}"));
                 let allowed = allowed.unwrap_or_default();
-                format!("cannot simulate {self}: {}: {}{allowed}", error.key, error.problem)
+                format!(
+                    "cannot simulate {self}: {}: {}{allowed}",
+                    error.key, error.problem
+                )
             })?;
         if self.general {
             scenario.health.on_no_server = OnNoServer::Queue {
@@ -89,7 +104,10 @@ impl Cell {
         let scenario = self.scenario()?;
         let threads = self.threads as usize;
         let simulate = || {
-            let options = Options { threads, ..Options::default() };
+            let options = Options {
+                threads,
+                ..Options::default()
+            };
             let created = Instant::now();
             let mut simulation = Simulation::new(&scenario, 0, 0, options)?;
             let (setup, started) = (created.elapsed(), Instant::now());
@@ -128,8 +146,14 @@ impl Cell {
             let mut valgrind = Command::new("valgrind");
             valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
             valgrind.arg(std::env::current_exe()?);
-            let (run, messages) = Self { requests, ..self.clone() }.run_process(valgrind)?;
-            let count = messages.lines().find_map(|line| line.split("Collected : ").nth(1));
+            let (run, messages) = Self {
+                requests,
+                ..self.clone()
+            }
+            .run_process(valgrind)?;
+            let count = messages
+                .lines()
+                .find_map(|line| line.split("Collected : ").nth(1));
             let count = count.ok_or_else(|| format!("callgrind counted nothing: {messages}"))?;
             Ok::<_, Failure>((count.trim().parse::<u64>()?, run.requests))
         };
@@ -140,7 +164,14 @@ impl Cell {
     /// Appends the arguments for this cell to a command that starts this binary, and runs it.
     /// Returns the measurement and the standard error of the process.
     fn run_process(&self, mut command: Command) -> Result<(Measurement, String), Failure> {
-        let Self { servers, nodes, policy, threads, general, requests } = self;
+        let Self {
+            servers,
+            nodes,
+            policy,
+            threads,
+            general,
+            requests,
+        } = self;
         command.arg("speed").args([
             format!("--servers={servers}"),
             format!("--nodes={nodes}"),
@@ -154,10 +185,15 @@ impl Cell {
         })?;
         let messages = String::from_utf8_lossy(&output.stderr).into_owned();
         if !output.status.success() {
-            return Err(format!("the run ended with {}\n{messages}", output.status).trim().into());
+            return Err(format!("the run ended with {}\n{messages}", output.status)
+                .trim()
+                .into());
         }
         let mut rows = csv::Reader::from_reader(output.stdout.as_slice()).into_deserialize();
-        Ok((rows.next().ok_or("the run printed no measurement")??, messages))
+        Ok((
+            rows.next().ok_or("the run printed no measurement")??,
+            messages,
+        ))
     }
 }
 

@@ -26,7 +26,11 @@ impl Memory {
         };
         let first = |group: &Path, names: [&str; 2]| {
             names.iter().find_map(|name| {
-                fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok()
+                fs::read_to_string(group.join(name))
+                    .ok()?
+                    .trim()
+                    .parse::<u64>()
+                    .ok()
             })
         };
         for group in groups(root) {
@@ -62,7 +66,9 @@ fn cached_bytes(group: &Path) -> u64 {
 /// Most that the process may reserve, as `ulimit -v` sets it [bytes]; `None`: no limit.
 fn address_space(root: &Path) -> Option<u64> {
     let text = fs::read_to_string(root.join("proc/self/limits")).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("Max address space"))?;
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix("Max address space"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
@@ -78,7 +84,9 @@ fn groups(root: &Path) -> Vec<PathBuf> {
     let text = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     let mut groups = Vec::new();
     for line in text.lines() {
-        let [_, kinds, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
+        let [_, kinds, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else {
+            continue;
+        };
         let folder = match kinds {
             "" => root.join("sys/fs/cgroup"),
             _ if kinds.split(',').any(|kind| kind == "memory") => root.join("sys/fs/cgroup/memory"),
@@ -91,7 +99,10 @@ fn groups(root: &Path) -> Vec<PathBuf> {
 }
 
 fn status_bytes(root: &Path, name: &str) -> Option<u64> {
-    line_bytes(&fs::read_to_string(root.join("proc/self/status")).ok()?, name)
+    line_bytes(
+        &fs::read_to_string(root.join("proc/self/status")).ok()?,
+        name,
+    )
 }
 
 /// The most memory this process has ever held [bytes]; `None` where the system does not tell.
@@ -124,7 +135,11 @@ mod tests {
             }
             let memory = Memory::below(root.path()).expect("memory");
             let gib = [memory.total_bytes, memory.free_bytes].map(|bytes| bytes >> 30);
-            assert_eq!(case["gib"], gib.map(u64::cast_signed).to_vec().into(), "{name}");
+            assert_eq!(
+                case["gib"],
+                gib.map(u64::cast_signed).to_vec().into(),
+                "{name}"
+            );
         }
     }
 }

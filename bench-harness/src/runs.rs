@@ -68,10 +68,13 @@ impl Runs {
             for path in list(&folder.join(JOURNAL))? {
                 let before = runs.known.len();
                 read(&path, |key, value| {
-                    let Some((id, replication)) = key.rsplit_once('-') else { return };
+                    let Some((id, replication)) = key.rsplit_once('-') else {
+                        return;
+                    };
                     if replication == PILOT {
                         let found = pilots.get(id).zip(serde_json::from_str(value).ok());
-                        runs.warmups.extend(found.map(|(number, found)| (*number, Ok(found))));
+                        runs.warmups
+                            .extend(found.map(|(number, found)| (*number, Ok(found))));
                     } else if let Some(id) = subjects.get(id).copied().zip(replication.parse().ok())
                         && is_wanted(id)
                         && let Ok(entry) = serde_json::from_str::<Entry>(value)
@@ -98,9 +101,15 @@ impl Runs {
 
     /// The runs as a line of text, for [`Self::add_line`] of another program with the same plan.
     pub(crate) fn line(&self, plan: &Plan, is_wanted: impl Fn(RunId) -> bool) -> String {
-        let entries =
-            self.known.iter().filter(|(id, _)| is_wanted(**id)).map(|(id, run)| {
-                (id, entry(&plan.subjects[id.0 as usize], run, Effort::default()).1)
+        let entries = self
+            .known
+            .iter()
+            .filter(|(id, _)| is_wanted(**id))
+            .map(|(id, run)| {
+                (
+                    id,
+                    entry(&plan.subjects[id.0 as usize], run, Effort::default()).1,
+                )
             });
         serde_json::to_string(&entries.collect::<Vec<_>>()).expect("numbers and texts")
     }
@@ -113,7 +122,15 @@ impl Runs {
     }
 
     /// False if another result of the same run is known.
-    fn add(&mut self, id: RunId, Entry { outcome, effort, details }: Entry) -> bool {
+    fn add(
+        &mut self,
+        id: RunId,
+        Entry {
+            outcome,
+            effort,
+            details,
+        }: Entry,
+    ) -> bool {
         let known = self.known.get(&id).map(|run| &run.outcome);
         if let Some(known @ Ok(_)) = known {
             return outcome.is_err() || *known == outcome;
@@ -128,13 +145,25 @@ impl Runs {
             details => details.flatten(),
         };
         self.effort.add(effort);
-        self.known.insert(id, Run { replication: id.1, outcome, details });
+        self.known.insert(
+            id,
+            Run {
+                replication: id.1,
+                outcome,
+                details,
+            },
+        );
         true
     }
 
     /// All that was simulated. A point lacks the runs that are not known.
     pub fn results(&self, plan: &Plan) -> Results {
-        let keys = || plan.file.keys().map(|key| key.key.as_str()).filter(|key| *key != POLICY);
+        let keys = || {
+            plan.file
+                .keys()
+                .map(|key| key.key.as_str())
+                .filter(|key| *key != POLICY)
+        };
         let point = |point: &PlannedPoint| {
             let subject = &plan.subjects[point.subject as usize];
             let mut runs = Vec::new();
@@ -145,9 +174,14 @@ impl Runs {
             });
             let coordinates = plan.file.coordinates(point.combination);
             let values = coordinates.filter(|(key, _)| *key != POLICY);
-            let found = self.warmups.get(&point.subject).and_then(|found| found.as_ref().ok());
+            let found = self
+                .warmups
+                .get(&point.subject)
+                .and_then(|found| found.as_ref().ok());
             Point {
-                scenario: self.settled(subject).unwrap_or_else(|_| Arc::clone(&subject.scenario)),
+                scenario: self
+                    .settled(subject)
+                    .unwrap_or_else(|_| Arc::clone(&subject.scenario)),
                 index: subject.policy,
                 policy: point.label.clone(),
                 values: values.map(|(_, text)| text.to_owned()).collect(),
@@ -160,7 +194,12 @@ impl Runs {
             name: plan.file.name.clone(),
             inputs: plan.inputs.clone(),
             axes: keys().map(str::to_owned).collect(),
-            metrics: plan.file.metrics.iter().map(|(metric, _)| *metric).collect(),
+            metrics: plan
+                .file
+                .metrics
+                .iter()
+                .map(|(metric, _)| *metric)
+                .collect(),
             points: plan.points.iter().map(point).collect(),
         }
     }
@@ -183,10 +222,15 @@ impl Runs {
         &'r self,
         plan: &'r Plan,
     ) -> impl Iterator<Item = (&'r PlannedPoint, u32, &'r str)> {
-        self.known.iter().filter_map(|((subject, replication), run)| {
-            let point = &plan.points[plan.subjects[*subject as usize].point];
-            run.outcome.as_ref().err().map(|error| (point, *replication, error.as_str()))
-        })
+        self.known
+            .iter()
+            .filter_map(|((subject, replication), run)| {
+                let point = &plan.points[plan.subjects[*subject as usize].point];
+                run.outcome
+                    .as_ref()
+                    .err()
+                    .map(|error| (point, *replication, error.as_str()))
+            })
     }
 
     /// The runs of a plan that are needed and not known, as far as the known ones tell.
@@ -220,7 +264,14 @@ pub fn entry(subject: &Subject, run: &Run, effort: Effort) -> (String, impl Seri
         .details
         .as_ref()
         .map(|details| STANDARD_NO_PAD.encode(postcard::to_allocvec(&**details).expect("numbers")));
-    (subject.run(run.replication), Entry { outcome: run.outcome.clone(), effort, details })
+    (
+        subject.run(run.replication),
+        Entry {
+            outcome: run.outcome.clone(),
+            effort,
+            details,
+        },
+    )
 }
 
 pub fn pilot_key(subject: &Subject) -> String {

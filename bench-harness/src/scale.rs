@@ -70,7 +70,11 @@ fn full_grid() -> Defaults {
 }
 
 fn quick_grid() -> Defaults {
-    Defaults { servers: &[10, 100, 1_000, 10_000], nodes: &[1, 10, 100], ..full_grid() }
+    Defaults {
+        servers: &[10, 100, 1_000, 10_000],
+        nodes: &[1, 10, 100],
+        ..full_grid()
+    }
 }
 
 /// A cell and its runs so far.
@@ -132,7 +136,11 @@ impl Store {
                 earlier_runs.extend(serde_json::from_str(value).map(|run| (key.to_owned(), run)));
             })?;
         }
-        Ok(Self { origin, earlier_runs, journal: Journal::begin(directory)? })
+        Ok(Self {
+            origin,
+            earlier_runs,
+            journal: Journal::begin(directory)?,
+        })
     }
 
     /// The key of the next run of a trial.
@@ -143,7 +151,11 @@ impl Store {
 
 /// Exits with 1 if a run failed. Cells that do not fit in memory are reported, but are no failure.
 pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
-    let cells = args.grid.cells(&if args.quick { quick_grid() } else { full_grid() })?;
+    let cells = args.grid.cells(&if args.quick {
+        quick_grid()
+    } else {
+        full_grid()
+    })?;
     let table_path = args.out.join(TABLE);
     check_replaceable(&table_path, "servers,nodes,")?;
     let machine = Machine::detect();
@@ -156,18 +168,34 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
         writeln!(out)
     })?;
     write_whole(&table_path, |out| table::write(&trials, out))?;
-    let complete = trials.iter().filter(|trial| trial.problem.is_none()).count();
-    println!("Measured {complete} of {} cells: {}", trials.len(), table_path.display());
+    let complete = trials
+        .iter()
+        .filter(|trial| trial.problem.is_none())
+        .count();
+    println!(
+        "Measured {complete} of {} cells: {}",
+        trials.len(),
+        table_path.display()
+    );
     for trial in &trials {
         if let Some(note) = trial.note() {
             println!("Not measured: {}: {note}", trial.cell);
         }
     }
-    if trials.iter().any(|trial| matches!(trial.problem, Some(Problem::TooLarge { .. }))) {
+    if trials
+        .iter()
+        .any(|trial| matches!(trial.problem, Some(Problem::TooLarge { .. })))
+    {
         println!("To measure larger cells, raise --memory-mb. Finished runs are reused.");
     }
-    let has_failed = trials.iter().any(|trial| matches!(trial.problem, Some(Problem::Failed(_))));
-    Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let has_failed = trials
+        .iter()
+        .any(|trial| matches!(trial.problem, Some(Problem::Failed(_))));
+    Ok(if has_failed {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
 }
 
 /// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
@@ -176,7 +204,12 @@ fn plan(cells: Vec<Cell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>,
     let mut trials = Vec::new();
     for cell in cells {
         let estimated_bytes = memory::estimate(&cell.scenario()?).bytes;
-        let mut trial = Trial { cell, estimated_bytes, runs: Vec::new(), problem: None };
+        let mut trial = Trial {
+            cell,
+            estimated_bytes,
+            runs: Vec::new(),
+            problem: None,
+        };
         while trial.needs_run(args.repeats)
             && let Some(run) = store.earlier_runs.get(&store.next_key(&trial))
         {
@@ -190,7 +223,10 @@ fn plan(cells: Vec<Cell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>,
     let reused: u64 = trials.iter().map(|trial| trial.runs.len() as u64).sum();
     if reused > 0 {
         let (runs, journal) = (counted(reused, "finished run"), args.out.join(JOURNAL));
-        eprintln!("Resuming with {runs}. To start over, delete {}.", journal.display());
+        eprintln!(
+            "Resuming with {runs}. To start over, delete {}.",
+            journal.display()
+        );
     }
     Ok(trials)
 }
@@ -203,7 +239,10 @@ fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<
         let due: Vec<&mut Trial> = trials.iter_mut().filter(is_due).collect();
         let count = due.len();
         for (number, trial) in (1..).zip(due) {
-            eprint!("[round {round}/{rounds}, run {number}/{count}] {}: ", trial.cell);
+            eprint!(
+                "[round {round}/{rounds}, run {number}/{count}] {}: ",
+                trial.cell
+            );
             match trial.cell.measure_in_new_process() {
                 Ok(run) => {
                     store.journal.append(&store.next_key(trial), &run)?;
@@ -229,9 +268,20 @@ mod tests {
     /// A trial with one run of 1,000,000 requests for each of these times per request.
     pub fn trial(servers: u32, threads: u32, ns_per_request: &[f64]) -> Trial {
         let (policy, requests) = ("random".to_owned(), 1_000_000);
-        let run = |&ns_per_request| Measurement { requests, ns_per_request, ..Default::default() };
+        let run = |&ns_per_request| Measurement {
+            requests,
+            ns_per_request,
+            ..Default::default()
+        };
         Trial {
-            cell: Cell { servers, nodes: 1, policy, threads, general: false, requests },
+            cell: Cell {
+                servers,
+                nodes: 1,
+                policy,
+                threads,
+                general: false,
+                requests,
+            },
             estimated_bytes: 5_000_000,
             runs: ns_per_request.iter().map(run).collect(),
             problem: None,
@@ -257,7 +307,11 @@ mod tests {
             (&[1.0; 3], Some(3), false),
         ] {
             let trial = trial(10, 1, ns_per_request);
-            assert_eq!(trial.needs_run(repeats), needs_run, "{ns_per_request:?} {repeats:?}");
+            assert_eq!(
+                trial.needs_run(repeats),
+                needs_run,
+                "{ns_per_request:?} {repeats:?}"
+            );
         }
     }
 }

@@ -35,7 +35,9 @@ impl MemoryWatch {
             return Ok(());
         }
         self.looked = None;
-        let Some((used, memory)) = memory::used_bytes().zip(Memory::now()) else { return Ok(()) };
+        let Some((used, memory)) = memory::used_bytes().zip(Memory::now()) else {
+            return Ok(());
+        };
         // As [`crate::execute::Executor`] plans, runs may take four fifths of what they can get.
         if used / 4 <= memory.free_bytes {
             return Ok(());
@@ -47,16 +49,24 @@ impl MemoryWatch {
         }
         let [used, free] = [used, memory.free_bytes].map(show);
         let cause = cause(scenario, queues);
-        Err(RunError::Memory(format!("lbsim takes {used} of memory, and {free} are left: {cause}")))
+        Err(RunError::Memory(format!(
+            "lbsim takes {used} of memory, and {free} are left: {cause}"
+        )))
     }
 }
 
 /// What takes most memory, probably, and the key to change.
 fn cause(scenario: &Scenario, queues: Queues) -> String {
-    let Queues { at_nodes, at_servers, longest: (server, most) } = queues;
+    let Queues {
+        at_nodes,
+        at_servers,
+        longest: (server, most),
+    } = queues;
     let mut groups = scenario.groups_by_id().take(scenario.servers.len());
     let group = groups.position(|(ids, _)| ids.contains(&server));
-    let backlog = group.map_or("backlog".to_owned(), |group| format!("servers.{group}.backlog"));
+    let backlog = group.map_or("backlog".to_owned(), |group| {
+        format!("servers.{group}.backlog")
+    });
     if at_nodes + at_servers < 2 * scenario.slots() {
         "simulate fewer servers, load balancers (nodes.count) or replications".to_owned()
     } else if at_nodes > at_servers {
@@ -96,9 +106,13 @@ mod tests {
                 popularity: Popularity::Uniform { count: 1 },
                 ..KeysConfig::default()
             });
-            scenario.workload.arrivals =
-                Arrivals::Poisson { rate: overload * scenario.capacity_per_s() };
-            scenario.servers.iter_mut().for_each(|group| group.backlog = None);
+            scenario.workload.arrivals = Arrivals::Poisson {
+                rate: overload * scenario.capacity_per_s(),
+            };
+            scenario
+                .servers
+                .iter_mut()
+                .for_each(|group| group.backlog = None);
             let mut run = Simulation::new(&scenario, 0, 0, Options::default()).expect("no trace");
             while run.now_ns() < scenario.duration_ns / 2 {
                 run.advance().expect("no trace");

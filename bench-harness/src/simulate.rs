@@ -48,7 +48,14 @@ pub fn simulate(scenario: Scenario, executor: &Executor) -> Result<Option<Result
 impl<'a> Task<'a> {
     /// All runs of a plan, kept in memory only.
     pub const fn whole(plan: &'a Plan, executor: &'a Executor, traces: &'a OpenTrace<'a>) -> Self {
-        Self { plan, shard: Shard::WHOLE, folder: None, earlier: None, executor, traces }
+        Self {
+            plan,
+            shard: Shard::WHOLE,
+            folder: None,
+            earlier: None,
+            executor,
+            traces,
+        }
     }
 
     /// Everything that a scenario gives; `None`: it was stopped.
@@ -78,17 +85,26 @@ impl<'a> Task<'a> {
     }
 
     fn is_ours(&self, (subject, replication): RunId) -> bool {
-        self.plan.replications.shard(subject, replication, self.shard.count) == self.shard.index
+        self.plan
+            .replications
+            .shard(subject, replication, self.shard.count)
+            == self.shard.index
     }
 
     fn earlier(&self) -> Option<MutexGuard<'a, BTreeMap<String, Run>>> {
-        self.earlier.map(|runs| runs.lock().unwrap_or_else(PoisonError::into_inner))
+        self.earlier
+            .map(|runs| runs.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Makes all runs of the shard that have no result yet, and again those that failed. A failed run of a sweep is a result;
     /// of a scenario it is an error.
     pub fn run(&self) -> Result<Runs, StoreError> {
-        let Self { plan, folder, executor, .. } = self;
+        let Self {
+            plan,
+            folder,
+            executor,
+            ..
+        } = self;
         let folders = folder.iter().copied().collect::<Vec<_>>();
         let is_ours = |id| self.is_ours(id);
         let mut runs = Runs::read(plan, &folders, is_ours)?;
@@ -98,7 +114,8 @@ impl<'a> Task<'a> {
                     let run = earlier.get(&subject.run(replication));
                     let same = || earlier.get(&plan.run_without_failures(subject, replication));
                     let run = run.or_else(same).cloned();
-                    runs.known.extend(run.map(|run| ((number, replication), run)));
+                    runs.known
+                        .extend(run.map(|run| ((number, replication), run)));
                 }
             }
         }
@@ -140,7 +157,10 @@ impl<'a> Task<'a> {
                 let subject = &plan.subjects[*subject as usize];
                 earlier.insert(subject.run(*replication), run.clone());
                 if run.details.as_deref().is_some_and(is_without_failures) {
-                    earlier.insert(plan.run_without_failures(subject, *replication), run.clone());
+                    earlier.insert(
+                        plan.run_without_failures(subject, *replication),
+                        run.clone(),
+                    );
                 }
             }
         }
@@ -162,12 +182,24 @@ impl<'a> Task<'a> {
         runs: &mut Runs,
         journal: Option<&Journal>,
     ) -> Result<bool, StoreError> {
-        let Self { plan, executor, traces, .. } = self;
+        let Self {
+            plan,
+            executor,
+            traces,
+            ..
+        } = self;
         let with = subjects.flat_map(|number| &plan.subjects[number as usize].warmup_with);
         let unknown = with.filter(|number| !runs.warmups.contains_key(number));
         let job = |number: &u32| {
             let job = plan.subjects[*number as usize].job;
-            (*number, Job { subject: *number, replication: PILOT, ..job })
+            (
+                *number,
+                Job {
+                    subject: *number,
+                    replication: PILOT,
+                    ..job
+                },
+            )
         };
         let jobs: BTreeMap<u32, Job> = unknown.map(job).collect();
         let make = |job: Job, threads| {
@@ -212,7 +244,9 @@ impl<'a> Task<'a> {
                 let scenario = scenarios[&job.subject].as_ref().map_err(Clone::clone)?;
                 self.simulate(&job, scenario, threads)
             });
-            let Some(made) = made.transpose() else { return Ok(None) };
+            let Some(made) = made.transpose() else {
+                return Ok(None);
+            };
             let made = match made {
                 Err(error) if !is_sweep => return Err(StoreError::Refused(error)),
                 made => made,
@@ -222,21 +256,29 @@ impl<'a> Task<'a> {
                 Ok((figures, result)) => (Ok(figures), (!is_sweep).then(|| Arc::new(result))),
                 Err(error) => (Err(error), None),
             };
-            let run = Run { replication: job.replication, outcome, details };
-            let effort = Effort { wall_s: started.elapsed().as_secs_f64(), requests };
+            let run = Run {
+                replication: job.replication,
+                outcome,
+                details,
+            };
+            let effort = Effort {
+                wall_s: started.elapsed().as_secs_f64(),
+                requests,
+            };
             if let Some(journal) = journal {
                 let (key, value) = entry(&self.plan.subjects[job.subject as usize], &run, effort);
                 journal.append(&key, &value)?;
             }
             Ok(Some((run, effort)))
         };
-        self.executor.run_all(jobs.collect(), make, |job, (run, effort)| {
-            let failed = u64::from(run.outcome.is_err());
-            self.executor.progress.failed.fetch_add(failed, Relaxed);
-            runs.effort.add(effort);
-            runs.known.insert((job.subject, job.replication), run);
-            Ok(())
-        })
+        self.executor
+            .run_all(jobs.collect(), make, |job, (run, effort)| {
+                let failed = u64::from(run.outcome.is_err());
+                self.executor.progress.failed.fetch_add(failed, Relaxed);
+                runs.effort.add(effort);
+                runs.known.insert((job.subject, job.replication), run);
+                Ok(())
+            })
     }
 
     /// The figures of a run and its result; `None` if it was stopped.
@@ -247,7 +289,9 @@ impl<'a> Task<'a> {
         threads: usize,
     ) -> Result<Option<(Figures, RunResult)>, String> {
         let policy = self.plan.subjects[job.subject as usize].policy;
-        let run = self.executor.run(job, scenario, policy, threads, self.traces, None);
+        let run = self
+            .executor
+            .run(job, scenario, policy, threads, self.traces, None);
         let run = run.map_err(|error| error.to_string())?;
         Ok(run.map(|run| (Figures::of(scenario, &run), run)))
     }
@@ -272,7 +316,10 @@ fn caught<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        Err(format!("lbsim made a mistake: {}", text.unwrap_or_default().replace('\n', " ")))
+        Err(format!(
+            "lbsim made a mistake: {}",
+            text.unwrap_or_default().replace('\n', " ")
+        ))
     })
 }
 
@@ -291,7 +338,10 @@ mod tests {
             let scenarios = vec![("calm".to_owned(), scenario)];
             let plan = Plan::of_scenarios("accident", scenarios, Inputs::default(), Path::new(""));
             let plan = plan.expect("no trace");
-            let task = Task { earlier: Some(&earlier), ..Task::whole(&plan, &executor, traces) };
+            let task = Task {
+                earlier: Some(&earlier),
+                ..Task::whole(&plan, &executor, traces)
+            };
             let runs = task.run().expect("no folder");
             (runs.reused, runs.known.len())
         };
@@ -320,10 +370,18 @@ mod tests {
                 let scenarios = vec![("x".to_owned(), scenario.expect("valid"))];
                 let plan = Plan::of_scenarios("x", scenarios, Inputs::default(), Path::new(""));
                 let plan = plan.expect("no trace");
-                let runs = Task { earlier, ..Task::whole(&plan, &executor, traces) }.run();
+                let runs = Task {
+                    earlier,
+                    ..Task::whole(&plan, &executor, traces)
+                }
+                .run();
                 let runs = runs.expect("no folder");
                 let result = runs.known[&(0, 0)].clone();
-                (runs.reused > 0, result.outcome, format!("{:?}", result.details))
+                (
+                    runs.reused > 0,
+                    result.outcome,
+                    format!("{:?}", result.details),
+                )
             };
             let changes = [(
                 "policy",
@@ -332,7 +390,10 @@ mod tests {
             _ = simulated(&[], Some(&earlier));
             let (reused, outcome, details) = simulated(&changes, Some(&earlier));
             assert_eq!(reused, is_reused, "{backlog}");
-            assert!((false, outcome, details) == simulated(&changes, None), "{backlog}");
+            assert!(
+                (false, outcome, details) == simulated(&changes, None),
+                "{backlog}"
+            );
         }
     }
 }

@@ -48,11 +48,15 @@ pub fn run(args: &SpeedArgs) -> Result<(), Failure> {
     };
     let mut table = csv::Writer::from_writer(out);
     for cell in cells {
-        let cell = Cell { general: args.general, ..cell };
+        let cell = Cell {
+            general: args.general,
+            ..cell
+        };
         let mut row = if is_single {
             cell.measure()?
         } else {
-            cell.measure_in_new_process().map_err(|error| format!("{cell}: {error}"))?
+            cell.measure_in_new_process()
+                .map_err(|error| format!("{cell}: {error}"))?
         };
         if args.instructions {
             row.instructions_per_request = Some(cell.count_instructions_per_request()?);

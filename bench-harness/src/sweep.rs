@@ -2,6 +2,6 @@
 
 pub mod file; // what a sweep file says
 pub mod grid; // combinations of the axes, and the rules that select points
+pub mod identity;
 pub mod plan; // all points, and the runs that they need
-pub mod replications; // how many, and in which shard
-pub mod identity; // ids of runs
+pub mod replications; // how many, and in which shard // ids of runs

@@ -7,11 +7,11 @@
 //!
 //! To add a table: a CSV file and an entry in `data/oracles/tables.toml`, and its name in `table.rs`.
 
-pub mod rule; // when a value agrees
-mod formula; // formulas in tables.toml
-mod experiment; // a scenario without its length, and a finished run
-mod measure; // what is measured for a column
-pub mod table; // from a row to a case
-mod invariants; // what holds in every run
 pub mod execute; // runs cases
-pub mod record; // results and their file
+mod experiment; // a scenario without its length, and a finished run
+mod formula; // formulas in tables.toml
+mod invariants; // what holds in every run
+mod measure; // what is measured for a column
+pub mod record;
+pub mod rule; // when a value agrees
+pub mod table; // from a row to a case // results and their file

@@ -41,8 +41,11 @@ impl WarmUp {
 
     #[must_use]
     pub fn applied_to(self, scenario: &Scenario) -> Scenario {
-        let mut scenario =
-            Scenario { warmup_ns: self.warmup_ns, warmup_auto: false, ..scenario.clone() };
+        let mut scenario = Scenario {
+            warmup_ns: self.warmup_ns,
+            warmup_auto: false,
+            ..scenario.clone()
+        };
         for fleet in &mut scenario.behind {
             fleet.scenario = self.applied_to(&fleet.scenario);
         }
@@ -64,12 +67,19 @@ pub fn pilot(scenario: &Scenario) -> Scenario {
 
 pub fn found(series: &[Bin], interval_ns: Nanos) -> WarmUp {
     let responses: u64 = series.iter().map(|bin| bin.counts.with_latency()).sum();
-    let joined = (series.len() as u64 * RESPONSES_MIN).div_ceil(responses.max(1)).max(1);
-    let joined = usize::try_from(joined).unwrap_or(usize::MAX).min(series.len().max(1));
+    let joined = (series.len() as u64 * RESPONSES_MIN)
+        .div_ceil(responses.max(1))
+        .max(1);
+    let joined = usize::try_from(joined)
+        .unwrap_or(usize::MAX)
+        .min(series.len().max(1));
     let of = |observations: Vec<f64>| {
         let cut = mser5(&observations);
         let intervals = (cut.observations * joined) as u64;
-        WarmUp { warmup_ns: intervals * interval_ns, too_short: cut.too_short }
+        WarmUp {
+            warmup_ns: intervals * interval_ns,
+            too_short: cut.too_short,
+        }
     };
     let at_servers = |bins: &[Bin]| {
         bins.iter().map(|bin| bin.active + bin.waiting).sum::<u64>() as f64 / joined as f64
@@ -108,7 +118,9 @@ mod tests {
     fn auto(requests: u64) -> Scenario {
         let mut scenario = fleet::scenario(10, 1, "two_choices", requests);
         scenario.warmup_auto = true;
-        scenario.policies.extend(PolicyConfig::named("lowest_latency"));
+        scenario
+            .policies
+            .extend(PolicyConfig::named("lowest_latency"));
         scenario
     }
 
@@ -120,7 +132,13 @@ mod tests {
         let scenario = &points[0].scenario;
         assert!(!scenario.warmup_auto);
         assert_eq!(scenario.validate(), Ok(()));
-        (scenario.warmup_ns, points.iter().filter(|point| point.is_settled == Some(false)).count())
+        (
+            scenario.warmup_ns,
+            points
+                .iter()
+                .filter(|point| point.is_settled == Some(false))
+                .count(),
+        )
     }
 
     /// The number of threads changes nothing either.
@@ -128,12 +146,19 @@ mod tests {
     fn the_empty_start_is_found_and_faults_are_left_out() {
         let mut scenario = auto(20_000);
         let (warmup_ns, too_short) = settled(&scenario, 1);
-        assert!(warmup_ns > 0 && warmup_ns < scenario.duration_ns / 3, "{warmup_ns}");
+        assert!(
+            warmup_ns > 0 && warmup_ns < scenario.duration_ns / 3,
+            "{warmup_ns}"
+        );
         assert_eq!(too_short, 0);
         scenario.faults.push(Fault {
             at_ns: SECOND,
             for_ns: Some(SECOND),
-            kind: FaultKind::Crash { servers: Targets::Ids(0..10), silent: false, vanish: false },
+            kind: FaultKind::Crash {
+                servers: Targets::Ids(0..10),
+                silent: false,
+                vanish: false,
+            },
         });
         assert_eq!(settled(&scenario, 3), (warmup_ns, 0));
     }
@@ -142,7 +167,10 @@ mod tests {
     fn series(intervals: impl Iterator<Item = (u64, u64, u64)>) -> Vec<Bin> {
         let bin = |(active, responses, latency_ms): (u64, u64, u64)| Bin {
             active,
-            counts: Counts { arrived: responses, by_outcome: [responses, 0, 0, 0, 0, 0, 0, 0] },
+            counts: Counts {
+                arrived: responses,
+                by_outcome: [responses, 0, 0, 0, 0, 0, 0, 0],
+            },
             latency_sum_ns: u128::from(responses * latency_ms * MILLISECOND),
             ..Bin::default()
         };
@@ -157,8 +185,14 @@ mod tests {
             warmup.warmup_ns
         };
         let step = |i, at, before, after| if i < at { before } else { after };
-        assert_eq!(warmup_ns(&|i| (step(i, 100, 0, 50), 20, step(i, 200, 90, 30))), 200 * 7);
-        assert_eq!(warmup_ns(&|i| (step(i, 200, 0, 50), 20, step(i, 100, 90, 30))), 200 * 7);
+        assert_eq!(
+            warmup_ns(&|i| (step(i, 100, 0, 50), 20, step(i, 200, 90, 30))),
+            200 * 7
+        );
+        assert_eq!(
+            warmup_ns(&|i| (step(i, 200, 0, 50), 20, step(i, 100, 90, 30))),
+            200 * 7
+        );
         // 5 intervals make one observation, 25 a batch; the third batch is mixed.
         assert_eq!(warmup_ns(&|i| (step(i, 60, 0, 9), 2, 5)), 75 * 7);
     }

@@ -15,7 +15,11 @@ settings! {
 impl Parameters for MemoryConfig {
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let avoided_until_ns = vec![0; fleet.servers as usize];
-        boxed(Memory { config: self.clone(), runner_up: None, avoided_until_ns })
+        boxed(Memory {
+            config: self.clone(),
+            runner_up: None,
+            avoided_until_ns,
+        })
     }
 }
 
@@ -28,7 +32,9 @@ struct Memory {
 
 impl Policy for Memory {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let remembered = self.runner_up.filter(|&server| candidates.is_eligible(server, false));
+        let remembered = self
+            .runner_up
+            .filter(|&server| candidates.is_eligible(server, false));
         let drawn =
             (0..self.config.samples).filter_map(|_| candidates.draw_eligible(false, stream));
         let mut servers: Vec<u32> = drawn.chain(remembered).collect();

@@ -1,11 +1,15 @@
 //! lbsim: a simulator of distributed load balancers.
 
-#![warn(clippy::print_stderr, clippy::print_stdout, reason = "they panic: see `terminal`")]
+#![warn(
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "they panic: see `terminal`"
+)]
 
-mod terminal; // text, progress and signals
-mod simulate; // what a command asks for
+mod commands;
 mod server; // the server of `lbsim ui`
-mod commands; // one file per command
+mod simulate; // what a command asks for
+mod terminal; // text, progress and signals // one file per command
 
 pub use sim_core::policy::prelude as policy;
 

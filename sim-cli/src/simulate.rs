@@ -28,16 +28,24 @@ pub fn failed(error: StoreError) -> Failure {
 }
 
 pub fn planned_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, Failure> {
-    parse_sweep(file, text, overrides).map_err(|PlanErrors { base_path, base, errors }| {
-        errors::failure((&base_path, &base), (file, text), &errors)
-    })
+    parse_sweep(file, text, overrides).map_err(
+        |PlanErrors {
+             base_path,
+             base,
+             errors,
+         }| { errors::failure((&base_path, &base), (file, text), &errors) },
+    )
 }
 
 /// The same, with the errors.
 pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, PlanErrors> {
     let folder = file.parent().unwrap_or(Path::new(""));
     let (sweep, overrides) = (Some(text.to_owned()), overrides.to_vec());
-    let inputs = Inputs { sweep, overrides, ..Inputs::default() };
+    let inputs = Inputs {
+        sweep,
+        overrides,
+        ..Inputs::default()
+    };
     Plan::of_sweep(inputs, folder, custom_policies()).map_err(|wrong| {
         if is_sweep(text) || !has_any(text, &["servers"]) {
             return wrong;
@@ -47,14 +55,26 @@ pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Pla
             "simulate it with `lbsim run {file}`, or write a sweep file with base = \"{file}\""
         );
         let error = ConfigError::new("", "this is a scenario, not a sweep file").fix(fix);
-        PlanErrors { errors: vec![ConfigError { origin: Origin::Overlay, ..error }], ..wrong }
+        PlanErrors {
+            errors: vec![ConfigError {
+                origin: Origin::Overlay,
+                ..error
+            }],
+            ..wrong
+        }
     })
 }
 
 /// Makes the runs of a task.
 pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, Failure> {
-    let Task { plan, folder: out, executor, .. } = *task;
-    out.map_or(Ok(()), |out| folder::open(out, plan)).map_err(failed)?;
+    let Task {
+        plan,
+        folder: out,
+        executor,
+        ..
+    } = *task;
+    out.map_or(Ok(()), |out| folder::open(out, plan))
+        .map_err(failed)?;
     let ended = signals::catch(&executor.stop)?;
     let runs = match task.earlier {
         Some(_) if !is_quiet => while_searching(&executor.progress, || task.run()),
@@ -73,7 +93,10 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, Failure> {
 /// The results of a scenario like that of a task.
 pub fn simulate_like(task: &Task<'_>, scenario: Scenario) -> Result<Results, Failure> {
     let Plan { inputs, path, .. } = task.plan;
-    let inputs = Inputs { sweep: None, ..inputs.clone() };
+    let inputs = Inputs {
+        sweep: None,
+        ..inputs.clone()
+    };
     let plan = Plan::of_scenario(scenario, inputs, path);
     let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
     let executor = Executor::new(Some(task.executor.threads));

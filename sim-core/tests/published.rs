@@ -39,13 +39,21 @@ impl Node {
         let mut stream = stream(1, 0, Purpose::Policy, 0);
         let policy = SelectionIndex::new(&setup, NodeId(0), &mut stream);
         let view = View::new(&setup, setup.policy.corrects_own_sends());
-        Self { setup, view, policy, stream, at_ns: 0 }
+        Self {
+            setup,
+            view,
+            policy,
+            stream,
+            at_ns: 0,
+        }
     }
 
     fn try_choose(&mut self) -> Option<u32> {
         let freshness = Freshness::new(&self.setup.ticks, 0, self.setup.silence_ns);
         let candidates = Candidates::new(&self.view, &freshness, self.at_ns, None);
-        self.policy.choose(&candidates, &mut self.stream).map(|server| server.0)
+        self.policy
+            .choose(&candidates, &mut self.stream)
+            .map(|server| server.0)
     }
 
     fn choose(&mut self) -> u32 {
@@ -66,7 +74,11 @@ impl Node {
         let state = &mut self.view.states[ServerId(server)];
         state.own -= 1;
         let (at_ns, sent_ns) = (self.at_ns, self.at_ns - took_ns);
-        let response = AttemptResult { at_ns, sent_ns, status: Some(status) };
+        let response = AttemptResult {
+            at_ns,
+            sent_ns,
+            status: Some(status),
+        };
         self.policy.on_response(ServerId(server), state, &response);
     }
 
@@ -87,7 +99,10 @@ impl Node {
 /// A share of `choices` draws is `expected` to within five standard deviations.
 fn assert_share(share: f64, expected: f64, choices: u32, what: &str) {
     let deviation = (expected * (1.0 - expected) / f64::from(choices)).sqrt();
-    assert!((share - expected).abs() <= 5.0 * deviation, "{what}: {share}, expected {expected}");
+    assert!(
+        (share - expected).abs() <= 5.0 * deviation,
+        "{what}: {share}, expected {expected}"
+    );
 }
 
 /// NGINX's commit message of 2012: weights 5, 1, 1 give a a b a c a a, and again.
@@ -116,7 +131,10 @@ fn weighted_pairs_hold_half_a_server_as_published() {
         };
         let (half, full) = (share(0), share(1));
         // What a share of 2 / n and a ratio to three places may be off.
-        assert!((half / full - ratio).abs() < 0.02, "{servers}: {half} / {full}, not {ratio}");
+        assert!(
+            (half / full - ratio).abs() < 0.02,
+            "{servers}: {half} / {full}, not {ratio}"
+        );
     }
 }
 
@@ -130,19 +148,40 @@ fn turns_have_the_shares_of_weights_and_load() {
         ("'smooth_weighted_round_robin'", weights, [0; 3], shares),
         ("'fast_weighted_round_robin'", weights, [0; 3], shares),
         // Envoy: `weight / (in flight + 1)^bias`.
-        ("{ least_request.bias = 1.0 }", [1.0, 2.0, 2.0], [0, 3, 3], [0.5, 0.25, 0.25]),
-        ("{ least_request.bias = 0.0 }", [1.0, 2.0, 2.0], [0, 3, 3], [0.2, 0.4, 0.4]),
-        ("{ least_request.bias = 2.0 }", [1.0, 2.0, 2.0], [0, 3, 3], [0.8, 0.1, 0.1]),
+        (
+            "{ least_request.bias = 1.0 }",
+            [1.0, 2.0, 2.0],
+            [0, 3, 3],
+            [0.5, 0.25, 0.25],
+        ),
+        (
+            "{ least_request.bias = 0.0 }",
+            [1.0, 2.0, 2.0],
+            [0, 3, 3],
+            [0.2, 0.4, 0.4],
+        ),
+        (
+            "{ least_request.bias = 2.0 }",
+            [1.0, 2.0, 2.0],
+            [0, 3, 3],
+            [0.8, 0.1, 0.1],
+        ),
     ] {
         let mut node = Node::new(policy, &weights);
         node.set_in_flight(&in_flight);
         for (server, share) in (0..).zip(shares) {
             let found = node.share(server, 8_000);
-            assert!((found - share).abs() < 0.002, "{policy}: {found} of {server}, not {share}");
+            assert!(
+                (found - share).abs() < 0.002,
+                "{policy}: {found} of {server}, not {share}"
+            );
         }
         let picks = node.choices(800);
         let longest = picks.chunk_by(|a, b| a == b).map(<[u32]>::len).max();
-        assert!(longest <= Some(4) || in_flight != [0; 3], "{policy}: {longest:?} in a row");
+        assert!(
+            longest <= Some(4) || in_flight != [0; 3],
+            "{policy}: {longest:?} in a row"
+        );
     }
 }
 
@@ -152,8 +191,18 @@ fn drawn_servers_have_the_published_shares() {
     for (policy, weights, in_flight, shares) in [
         // Envoy's documentation: with replacement, a quarter of the picks goes to the busier of two. gRPC's are the
         // same; distinct draws (Finagle) never do so.
-        ("'least_request'", &[1.0; 2][..], &[7, 0][..], &[0.25, 0.75][..]),
-        ("{ two_choices = { signal = 'own', ties = 'first' } }", &[1.0; 2], &[7, 0], &[0.0, 1.0]),
+        (
+            "'least_request'",
+            &[1.0; 2][..],
+            &[7, 0][..],
+            &[0.25, 0.75][..],
+        ),
+        (
+            "{ two_choices = { signal = 'own', ties = 'first' } }",
+            &[1.0; 2],
+            &[7, 0],
+            &[0.0, 1.0],
+        ),
         // All pairs of different servers are as likely.
         (
             "{ two_choices = { signal = 'own', ties = 'first' } }",
@@ -177,11 +226,21 @@ fn drawn_servers_have_the_published_shares() {
         ),
         // NGINX compares `in flight 2 * weight 1 > in flight 1 * weight 2`: 5/3 and 2/1. With P = 3/4^21, all draws are
         // server 0, and turns decide.
-        ("'nginx_random_two'", &[3.0, 1.0], &[5, 2], &[0.9994, 0.0006]),
+        (
+            "'nginx_random_two'",
+            &[3.0, 1.0],
+            &[5, 2],
+            &[0.9994, 0.0006],
+        ),
         // A tie goes to the second that is drawn; server 0 is the first with P = 3/4.
         ("'nginx_random_two'", &[3.0, 1.0], &[3, 1], &[0.25, 0.75]),
         // 20 draws miss the light server, which alone is fit, and turns find it.
-        ("{ nginx_random_two.capacity_gate = true }", &[1e6, 1.0], &[4, 0], &[0.0, 1.0]),
+        (
+            "{ nginx_random_two.capacity_gate = true }",
+            &[1e6, 1.0],
+            &[4, 0],
+            &[0.0, 1.0],
+        ),
         // HAProxy's key: 0 if idle, otherwise (in flight + 1) / weight: 3/3 and 3/1.
         ("'haproxy_leastconn'", &[3.0, 1.0], &[2, 2], &[1.0, 0.0]),
         // 5/3 and 2/1; without the next one 4/3 and 1/1.
@@ -243,14 +302,24 @@ fn random_draws_of_haproxy_break_ties_and_stop_at_a_full_winner() {
     let of_ring = 0.4312;
     let mut node = Node::new("\"ring_random\"", &[1.0; 2]);
     node.set_in_flight(&[2, 0]);
-    assert_share(node.share(0, 40_000), of_ring * of_ring, 40_000, "the busier");
+    assert_share(
+        node.share(0, 40_000),
+        of_ring * of_ring,
+        40_000,
+        "the busier",
+    );
     // Equal in flight, but server 0 was sent more in this second: the same.
     node.set_in_flight(&[0, 0]);
     for server in [0, 0, 0, 1] {
         node.send(server);
         node.response(server, 0, Status::Ok);
     }
-    assert_share(node.share(0, 40_000), of_ring * of_ring, 40_000, "the one with the higher rate");
+    assert_share(
+        node.share(0, 40_000),
+        of_ring * of_ring,
+        40_000,
+        "the one with the higher rate",
+    );
     // Two seconds later the rates are 0: the later draw wins.
     node.at_ns = 2 * SECOND;
     assert_share(node.share(0, 40_000), of_ring, 40_000, "equal again");

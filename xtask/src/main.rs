@@ -39,7 +39,9 @@ impl Failure {
 }
 
 fn workspace_root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("xtask is in the workspace")
 }
 
 fn load_steps() -> Vec<Step> {
@@ -47,7 +49,9 @@ fn load_steps() -> Vec<Step> {
     struct File {
         step: Vec<Step>,
     }
-    toml::from_str::<File>(include_str!("../steps.toml")).expect("steps.toml is valid").step
+    toml::from_str::<File>(include_str!("../steps.toml"))
+        .expect("steps.toml is valid")
+        .step
 }
 
 /// Returns the steps that the arguments name, or `None` if there is an unknown name or no name.
@@ -57,12 +61,18 @@ fn load_steps() -> Vec<Step> {
 fn select<'s>(steps: &'s [Step], arguments: &[String]) -> Option<Vec<&'s Step>> {
     let qualifies_a_step = |group: &String| {
         let is_named = |step: &Step| step.name != *group && arguments.contains(&step.name);
-        steps.iter().any(|step| step.group == *group && is_named(step))
+        steps
+            .iter()
+            .any(|step| step.group == *group && is_named(step))
     };
     let mut selected = Vec::new();
     for name in arguments.iter().filter(|name| !qualifies_a_step(name)) {
         let count = selected.len();
-        selected.extend(steps.iter().filter(|step| step.group == *name || step.name == *name));
+        selected.extend(
+            steps
+                .iter()
+                .filter(|step| step.group == *name || step.name == *name),
+        );
         if selected.len() == count {
             return None;
         }
@@ -76,7 +86,11 @@ fn main() -> ExitCode {
         && command == "notebook"
     {
         let is_made = run("python3 notebooks/execute.py", Some(directory)).is_ok();
-        return if is_made { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+        return if is_made {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        };
     }
     let steps = load_steps();
     let Some(selected) = select(&steps, &arguments) else {
@@ -98,28 +112,48 @@ fn main() -> ExitCode {
             Err(Failure::Failed(reason)) => println!("{name}: FAILED: {reason}"),
         }
     }
-    let failures: Vec<&Failure> =
-        results.iter().filter_map(|result| result.as_ref().err()).collect();
-    let skipped = failures.iter().filter(|failure| matches!(failure, Failure::Skipped(_))).count();
+    let failures: Vec<&Failure> = results
+        .iter()
+        .filter_map(|result| result.as_ref().err())
+        .collect();
+    let skipped = failures
+        .iter()
+        .filter(|failure| matches!(failure, Failure::Skipped(_)))
+        .count();
     let (passed, failed) = (results.len() - failures.len(), failures.len() - skipped);
     println!("{passed} passed, {failed} failed, {skipped} skipped");
     let is_ci = env::var_os("CI").is_some();
     if is_ci && skipped > 0 {
         println!("CI is set, so a skipped step is a failure.");
     }
-    ExitCode::from(u8::from(failures.iter().any(|failure| failure.is_fatal(is_ci))))
+    ExitCode::from(u8::from(
+        failures.iter().any(|failure| failure.is_fatal(is_ci)),
+    ))
 }
 
-fn execute(Step { name, needs, commands, .. }: &Step) -> Result<(), Failure> {
+fn execute(
+    Step {
+        name,
+        needs,
+        commands,
+        ..
+    }: &Step,
+) -> Result<(), Failure> {
     println!("\n=== {name}");
     if name == "clippy" && env::var_os("RUSTC_WORKSPACE_WRAPPER").is_some() {
         println!("Clippy checks the code while the next steps compile it (see .ci/run).");
         return Ok(());
     }
-    let missing = needs.iter().map(String::as_str).filter(|tool| !tools::is_installed(tool));
+    let missing = needs
+        .iter()
+        .map(String::as_str)
+        .filter(|tool| !tools::is_installed(tool));
     let missing: Vec<&str> = missing.collect();
     if !missing.is_empty() {
-        return Err(Failure::Skipped(format!("{} not installed", missing.join(", "))));
+        return Err(Failure::Skipped(format!(
+            "{} not installed",
+            missing.join(", ")
+        )));
     }
     commands.iter().try_for_each(|command| run(command, None))
 }
@@ -131,9 +165,15 @@ fn run(line: &str, last_argument: Option<&str>) -> Result<(), Failure> {
     let variables: Vec<(&str, &str)> =
         std::iter::from_fn(|| words.next_if(|word| word.contains('='))?.split_once('=')).collect();
     let mut command = Command::new(words.next().expect("a command has a program"));
-    command.args(words).args(last_argument).current_dir(workspace_root());
+    command
+        .args(words)
+        .args(last_argument)
+        .current_dir(workspace_root());
     // A check compares snapshots and never rewrites them.
-    command.envs(variables).env("INSTA_UPDATE", "no").env("PATH", tools::search_path());
+    command
+        .envs(variables)
+        .env("INSTA_UPDATE", "no")
+        .env("PATH", tools::search_path());
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) if status.code() == Some(EXIT_SKIPPED) => {
@@ -151,7 +191,9 @@ mod tests {
     fn selected(arguments: &str) -> Option<String> {
         let arguments: Vec<String> = arguments.split_whitespace().map(str::to_owned).collect();
         let steps = load_steps();
-        let names = select(&steps, &arguments)?.into_iter().map(|step| step.name.as_str());
+        let names = select(&steps, &arguments)?
+            .into_iter()
+            .map(|step| step.name.as_str());
         Some(names.collect::<Vec<_>>().join(" "))
     }
 

@@ -56,7 +56,10 @@ impl Source {
             Self::RustupComponent => format!("rustup component add {packages}"),
             Self::RustupTarget => format!("rustup target add {packages}"),
             Self::CondaForge => {
-                let exists = workspace_root().join(CONDA_PREFIX).join("conda-meta").is_dir();
+                let exists = workspace_root()
+                    .join(CONDA_PREFIX)
+                    .join("conda-meta")
+                    .is_dir();
                 let action = if exists { "install" } else { "create" };
                 format!(
                     "micromamba {action} --quiet --yes --root-prefix target/tools/mamba \
@@ -92,7 +95,9 @@ pub fn search_path() -> OsString {
 pub fn is_installed(tool: &str) -> bool {
     let output = |program: &str, arguments: &[&str]| {
         let output = Command::new(program).args(arguments).output().ok();
-        output.filter(|output| output.status.success()).map(|output| output.stdout)
+        output
+            .filter(|output| output.status.success())
+            .map(|output| output.stdout)
     };
     match source_and_package(tool) {
         Some((Source::RustupComponent, _)) => {
@@ -115,8 +120,9 @@ pub fn is_installed(tool: &str) -> bool {
 /// A failed installation is reported and is not an error: the steps that need the tool are skipped.
 pub fn install_missing<'t>(tools: impl Iterator<Item = &'t String>) {
     let mut missing: BTreeMap<Source, Vec<&str>> = BTreeMap::new();
-    for (source, package) in
-        tools.filter(|tool| !is_installed(tool)).filter_map(|tool| source_and_package(tool))
+    for (source, package) in tools
+        .filter(|tool| !is_installed(tool))
+        .filter_map(|tool| source_and_package(tool))
     {
         let packages = missing.entry(source).or_default();
         if !packages.contains(&package) {
@@ -133,8 +139,10 @@ pub fn install_missing<'t>(tools: impl Iterator<Item = &'t String>) {
     for (source, packages) in &missing {
         let command = source.install_command(&packages.join(" "));
         println!("$ {command}");
-        let status =
-            Command::new("sh").args(["-c", &command]).current_dir(workspace_root()).status();
+        let status = Command::new("sh")
+            .args(["-c", &command])
+            .current_dir(workspace_root())
+            .status();
         if !status.is_ok_and(|status| status.success()) {
             println!("The installation failed. Steps that need these tools will be skipped.");
         }

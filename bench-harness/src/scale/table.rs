@@ -50,10 +50,16 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let times = || runs.iter().map(|run| run.ns_per_request);
     let median_ns = |runs: &[Measurement]| median(runs.iter().map(|run| run.ns_per_request));
     let ns_per_request = median_ns(runs);
-    let on_one_thread = Cell { threads: 1, ..cell.clone() };
+    let on_one_thread = Cell {
+        threads: 1,
+        ..cell.clone()
+    };
     let baseline = all.iter().find(|other| other.cell == on_one_thread);
     let baseline_ns = baseline.and_then(|baseline| median_ns(&baseline.runs));
-    let peak_memory_mb = runs.iter().filter_map(|run| run.peak_memory_mb).reduce(f64::max);
+    let peak_memory_mb = runs
+        .iter()
+        .filter_map(|run| run.peak_memory_mb)
+        .reduce(f64::max);
     Row {
         servers: cell.servers,
         nodes: cell.nodes,
@@ -70,7 +76,9 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
         ns_per_request_min: times().reduce(f64::min).map(round),
         ns_per_request_max: times().reduce(f64::max).map(round),
         requests_per_s: ns_per_request.map(|ns| (1e9 / ns).round()),
-        speedup: baseline_ns.zip(ns_per_request).map(|(baseline_ns, ns)| round(baseline_ns / ns)),
+        speedup: baseline_ns
+            .zip(ns_per_request)
+            .map(|(baseline_ns, ns)| round(baseline_ns / ns)),
         setup_ms: median(runs.iter().map(|run| run.setup_ms)).map(round),
         peak_memory_mb: peak_memory_mb.map(round),
         estimated_memory_mb: round(megabytes(trial.estimated_bytes)),
@@ -97,13 +105,21 @@ mod tests {
 
     #[test]
     fn rows_have_medians_speedups_and_reasons() {
-        let too_large = Some(Problem::TooLarge { limit_bytes: 4_000_000 });
+        let too_large = Some(Problem::TooLarge {
+            limit_bytes: 4_000_000,
+        });
         let trials = [
             trial(10, 2, &[90.0, 70.0]),
             trial(10, 1, &[900.0, 100.0, 125.0]),
             trial(20, 2, &[50.0]),
-            Trial { problem: too_large, ..trial(20, 1, &[]) },
-            Trial { problem: Some(Problem::Failed("killed\nby us".into())), ..trial(30, 1, &[]) },
+            Trial {
+                problem: too_large,
+                ..trial(20, 1, &[])
+            },
+            Trial {
+                problem: Some(Problem::Failed("killed\nby us".into())),
+                ..trial(30, 1, &[])
+            },
         ];
         let mut text = Vec::new();
         write(&trials, &mut text).unwrap();

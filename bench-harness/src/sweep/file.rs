@@ -69,10 +69,19 @@ const WHOLE: [&str; 4] = ["replications", "replications_max", "seed", "target"];
 
 /// Keys of a scenario that a sweep cannot set or vary, and why.
 const EXCLUDED: [(&str, &str); 6] = [
-    ("replications", "holds for the whole sweep: write it at the top of the file"),
-    ("replications_max", "holds for the whole sweep: write it at the top of the file"),
+    (
+        "replications",
+        "holds for the whole sweep: write it at the top of the file",
+    ),
+    (
+        "replications_max",
+        "holds for the whole sweep: write it at the top of the file",
+    ),
     ("target", "holds for the whole sweep: write [target]"),
-    ("name", "is the sweep's own: write it at the top of the file"),
+    (
+        "name",
+        "is the sweep's own: write it at the top of the file",
+    ),
     ("expect", "is not checked by a sweep"),
     ("engine.tick", "changes no result: leave it out"),
 ];
@@ -80,11 +89,20 @@ const EXCLUDED: [(&str, &str); 6] = [
 impl Axis {
     /// An axis whose values are only names: what stands behind them is not in a file.
     pub(super) fn named(key: &str, names: impl Iterator<Item = String>) -> Self {
-        let place = Place { text: Text::BuiltIn, span: 0..0 };
-        let node = |name| Node { place: place.clone(), value: Value::Text(name) };
+        let place = Place {
+            text: Text::BuiltIn,
+            span: 0..0,
+        };
+        let node = |name| Node {
+            place: place.clone(),
+            value: Value::Text(name),
+        };
         let values = names.map(node).collect();
         let keys = vec![Keyed::new(key.to_owned(), place.clone(), values)];
-        Self { keys, policies: None }
+        Self {
+            keys,
+            policies: None,
+        }
     }
 }
 
@@ -92,7 +110,12 @@ impl Keyed {
     fn new(key: String, key_place: Place, values: Vec<Node>) -> Self {
         let texts = values.iter().map(text_of).collect();
         let key = with_policy(&key);
-        Self { key, key_place, values, texts }
+        Self {
+            key,
+            key_place,
+            values,
+            texts,
+        }
     }
 
     /// The same with the elements of its value, if that is a list.
@@ -108,7 +131,13 @@ impl SweepFile {
     /// What can be read is returned with its errors, so that the errors of the points can be found too.
     pub fn parse(source: &str) -> Checked<(Self, Vec<ConfigError>)> {
         let root = parse_file(source, Text::Overlay)?;
-        let mut reader = SettingsReader::new(None, Texts { overlay: source, ..Texts::default() });
+        let mut reader = SettingsReader::new(
+            None,
+            Texts {
+                overlay: source,
+                ..Texts::default()
+            },
+        );
         let file = read(&mut reader, &root, source);
         let mut errors = reader.errors;
         for error in &mut errors {
@@ -133,12 +162,18 @@ pub fn documented() -> Vec<Key> {
 /// An error at a place of the sweep file. The message is `PROBLEM; allowed: VALUES; help: WHAT TO DO`.
 pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: &str) -> ConfigError {
     let span = place.map(|place| place.span.clone());
-    ConfigError { origin: Origin::Overlay, span, ..ConfigError::from_message(key, message) }
+    ConfigError {
+        origin: Origin::Overlay,
+        span,
+        ..ConfigError::from_message(key, message)
+    }
 }
 
 fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile {
     let mut top = Section::root(root);
-    let name = top.need(reader, "name", "\"my-sweep\"", name).unwrap_or_default();
+    let name = top
+        .need(reader, "name", "\"my-sweep\"", name)
+        .unwrap_or_default();
     let base = top.need(reader, "base", "\"scenario.toml\"", |reader, item| {
         Some((text(reader, item)?, item.node.place.clone()))
     });
@@ -146,7 +181,11 @@ fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile
     for key in WHOLE {
         let item = top.get(reader, key);
         if let (Some(item), Some(key_place)) = (item, reader.key_place(key)) {
-            settings.push(Keyed::new(key.to_owned(), key_place, vec![item.node.clone()]));
+            settings.push(Keyed::new(
+                key.to_owned(),
+                key_place,
+                vec![item.node.clone()],
+            ));
         }
     }
     if let Some(item) = top.get(reader, "set") {
@@ -154,7 +193,11 @@ fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile
     }
     let mut axes: Vec<Vec<Keyed>> = Vec::new();
     if let Some(item) = top.get(reader, "axes") {
-        axes.extend(keys_with_lists(reader, &item, source).into_iter().map(|key| vec![key]));
+        axes.extend(
+            keys_with_lists(reader, &item, source)
+                .into_iter()
+                .map(|key| vec![key]),
+        );
     }
     for item in top.read(reader, "zip", list).unwrap_or_default() {
         let keys = keys_with_lists(reader, &item, source);
@@ -162,15 +205,35 @@ fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile
     }
     let mut rules = |reader: &mut SettingsReader<'_>, key| {
         let items = top.read(reader, key, list).unwrap_or_default();
-        items.iter().filter_map(|item| rule(reader, item, source)).collect()
+        items
+            .iter()
+            .filter_map(|item| rule(reader, item, source))
+            .collect()
     };
     let (include, exclude) = (rules(reader, "include"), rules(reader, "exclude"));
-    let baseline = top.get(reader, "baseline").and_then(|item| rule(reader, &item, source));
+    let baseline = top
+        .get(reader, "baseline")
+        .and_then(|item| rule(reader, &item, source));
     let metrics = top.read(reader, "metrics", metrics).unwrap_or_default();
     top.close(reader);
     check_axes(&mut reader.errors, &axes, &settings);
-    let axes = axes.into_iter().map(|keys| Axis { policies: labels(&keys), keys }).collect();
-    SweepFile { name, base, settings, axes, include, exclude, baseline, metrics }
+    let axes = axes
+        .into_iter()
+        .map(|keys| Axis {
+            policies: labels(&keys),
+            keys,
+        })
+        .collect();
+    SweepFile {
+        name,
+        base,
+        settings,
+        axes,
+        include,
+        exclude,
+        baseline,
+        metrics,
+    }
 }
 
 fn name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
@@ -179,7 +242,9 @@ fn name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     if !is_name(&name) || name.starts_with('.') {
         let message =
             "is no name; allowed: 1 to 100 letters, digits, - _ ., not starting with a dot";
-        reader.errors.push(sweep_error(&item.path, Some(&item.node.place), message));
+        reader
+            .errors
+            .push(sweep_error(&item.path, Some(&item.node.place), message));
     }
     Some(name)
 }
@@ -197,7 +262,11 @@ fn dotted(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Opt
         if !usable {
             let message =
                 "not a key; allowed: names and numbers joined by dots: servers.0.capacity";
-            reader.errors.push(sweep_error(&join(&item.path, key), Some(key_place), message));
+            reader.errors.push(sweep_error(
+                &join(&item.path, key),
+                Some(key_place),
+                message,
+            ));
         }
         usable
     });
@@ -206,7 +275,12 @@ fn dotted(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Opt
 
 /// Without quotes, a dotted key makes tables in tables. A table in braces is a value.
 fn flatten(path: &str, entries: &[Entry], source: &str, found: &mut Vec<Keyed>) {
-    for Entry { key, key_place, node } in entries {
+    for Entry {
+        key,
+        key_place,
+        node,
+    } in entries
+    {
         let key = join(path, key);
         let start = node.place.span.start.min(source.len());
         match &node.value {
@@ -223,7 +297,9 @@ fn settable(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> V
     let mut entries = dotted(reader, item, source).unwrap_or_default();
     entries.retain(|Keyed { key, key_place, .. }| {
         let excluded = EXCLUDED.iter().find(|(excluded, _)| covers(excluded, key));
-        reader.errors.extend(excluded.map(|(_, why)| sweep_error(key, Some(key_place), why)));
+        reader
+            .errors
+            .extend(excluded.map(|(_, why)| sweep_error(key, Some(key_place), why)));
         excluded.is_none()
     });
     entries
@@ -231,23 +307,32 @@ fn settable(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> V
 
 fn keys_with_lists(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Vec<Keyed> {
     let mut keys = settable(reader, item, source);
-    keys.retain(|Keyed { key, values, texts, .. }| {
-        let item = Item { path: key.clone(), node: &values[0] };
-        match &item.node.value {
-            Value::List(values) if values.is_empty() => {
-                let message = "an axis without values has no points; \
+    keys.retain(
+        |Keyed {
+             key, values, texts, ..
+         }| {
+            let item = Item {
+                path: key.clone(),
+                node: &values[0],
+            };
+            match &item.node.value {
+                Value::List(values) if values.is_empty() => {
+                    let message = "an axis without values has no points; \
                                help: write at least one value, or leave the axis out";
-                reader.errors.push(sweep_error(key, Some(&item.node.place), message));
-                false
+                    reader
+                        .errors
+                        .push(sweep_error(key, Some(&item.node.place), message));
+                    false
+                }
+                Value::List(_) => true,
+                _ => {
+                    let fix = format!("write [{}]", texts[0]);
+                    reader.refuse_type(&item, "a list of values").fix = Some(fix);
+                    false
+                }
             }
-            Value::List(_) => true,
-            _ => {
-                let fix = format!("write [{}]", texts[0]);
-                reader.refuse_type(&item, "a list of values").fix = Some(fix);
-                false
-            }
-        }
-    });
+        },
+    );
     keys.into_iter().map(Keyed::with_elements).collect()
 }
 
@@ -255,7 +340,10 @@ fn keys_with_lists(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &st
 fn equally_long(reader: &mut SettingsReader<'_>, mut keys: Vec<Keyed>) -> Vec<Keyed> {
     let shortest = keys.iter().map(|key| key.values.len()).min().unwrap_or(0);
     if let Some((first, rest)) = keys.split_first() {
-        for key in rest.iter().filter(|key| key.values.len() != first.values.len()) {
+        for key in rest
+            .iter()
+            .filter(|key| key.values.len() != first.values.len())
+        {
             let (found, needed) = (key.values.len(), first.values.len());
             let s = if found == 1 { "" } else { "s" };
             let message = format!(
@@ -263,7 +351,9 @@ fn equally_long(reader: &mut SettingsReader<'_>, mut keys: Vec<Keyed>) -> Vec<Ke
                  allowed: lists of equal length: their values belong together one by one",
                 first.key
             );
-            reader.errors.push(sweep_error(&key.key, Some(&key.key_place), &message));
+            reader
+                .errors
+                .push(sweep_error(&key.key, Some(&key.key_place), &message));
         }
     }
     for key in &mut keys {
@@ -278,11 +368,17 @@ fn rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Optio
     let entries = dotted(reader, item, source)?;
     if entries.is_empty() {
         let message = "says nothing; help: name at least one axis and its value";
-        reader.errors.push(sweep_error(&path, Some(&place), message));
+        reader
+            .errors
+            .push(sweep_error(&path, Some(&place), message));
         return None;
     }
     let conditions = entries.into_iter().map(Keyed::with_elements).collect();
-    Some(Rule { path, place, conditions })
+    Some(Rule {
+        path,
+        place,
+        conditions,
+    })
 }
 
 fn metrics(
@@ -296,7 +392,15 @@ fn metrics(
     let names: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let mut chosen: Vec<(&Metric, Place)> = Vec::new();
     for node in nodes {
-        let Some(name) = text(reader, &Item { path: item.path.clone(), node }) else { continue };
+        let Some(name) = text(
+            reader,
+            &Item {
+                path: item.path.clone(),
+                node,
+            },
+        ) else {
+            continue;
+        };
         match metric(&name) {
             Some(metric) if chosen.iter().all(|(other, _)| other.name != name) => {
                 chosen.push((metric, node.place.clone()));
@@ -305,14 +409,19 @@ fn metrics(
             None => {
                 let message = "there is no such metric; allowed: a metric of `lbsim list metrics`";
                 let error = sweep_error(&item.path, Some(&node.place), message);
-                reader.errors.push(ConfigError { fix: did_you_mean(&name, &names), ..error });
+                reader.errors.push(ConfigError {
+                    fix: did_you_mean(&name, &names),
+                    ..error
+                });
             }
         }
     }
     if nodes.is_empty() {
         let message = "without metrics the tables are empty; \
                        help: name at least one, or leave `metrics` out for all";
-        reader.errors.push(sweep_error(&item.path, Some(&item.node.place), message));
+        reader
+            .errors
+            .push(sweep_error(&item.path, Some(&item.node.place), message));
     }
     Some(chosen)
 }
@@ -328,7 +437,10 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<Keyed>], settings: &[Ke
             let problem = if other.key == key.key {
                 "is an axis already".to_owned()
             } else {
-                format!("overlaps the axis `{}`: one would undo the other", other.key)
+                format!(
+                    "overlaps the axis `{}`: one would undo the other",
+                    other.key
+                )
             };
             let fix = "an axis over whole tables says it all: \"policy\" = [\"random\", \
                        { two_choices = { choices = 3 } }]";
@@ -370,7 +482,12 @@ fn labels(keys: &[Keyed]) -> Option<Vec<Vec<String>>> {
     let axis = keys.iter().find(|key| key.key == POLICY)?;
     let named: Vec<Vec<&str>> = axis.values.iter().map(policies).collect();
     let mut labels = distinct(named.iter().flatten().copied()).into_iter();
-    Some(named.iter().map(|names| labels.by_ref().take(names.len()).collect()).collect())
+    Some(
+        named
+            .iter()
+            .map(|names| labels.by_ref().take(names.len()).collect())
+            .collect(),
+    )
 }
 
 fn policies(node: &Node) -> Vec<&str> {
@@ -400,11 +517,16 @@ mod tests {
             ("0x10", "16"),
             ("0.1", "0.1"),
             ("[\"a\", 1, true]", "[\"a\", 1, true]"),
-            ("{two_choices={choices=3}}", "{ two_choices = { choices = 3 } }"),
+            (
+                "{two_choices={choices=3}}",
+                "{ two_choices = { choices = 3 } }",
+            ),
             ("{ a = \"x\\\"y\" }", "{ a = \"x\\\"y\" }"),
         ] {
             let root = parse_file(&format!("k = {written}"), Text::Overlay).expect(written);
-            let Value::Table(entries) = root.value else { panic!("a table") };
+            let Value::Table(entries) = root.value else {
+                panic!("a table")
+            };
             assert_eq!(text_of(&entries[0].node), expected);
         }
     }
@@ -426,7 +548,9 @@ mod tests {
     fn exactly_the_keys_that_are_read_are_documented() {
         let (_, errors) = SweepFile::parse("other = 1").expect("TOML");
         let unknown = errors.into_iter().find(|error| error.key == "other");
-        let read = unknown.and_then(|error| error.allowed).expect("the keys that there are");
+        let read = unknown
+            .and_then(|error| error.allowed)
+            .expect("the keys that there are");
         let documented: Vec<&str> = documented().iter().map(|key| key.path).collect();
         assert_eq!(read, documented.join(", "));
     }

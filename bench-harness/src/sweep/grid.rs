@@ -20,18 +20,23 @@ const ERRORS_MAX: usize = 50;
 
 impl SweepFile {
     pub(super) fn combinations(&self) -> Checked<u64> {
-        let lengths = self.axes.iter().map(|axis| axis.keys[0].values.len() as u64);
+        let lengths = self
+            .axes
+            .iter()
+            .map(|axis| axis.keys[0].values.len() as u64);
         let product = lengths.clone().try_fold(1_u64, u64::checked_mul);
-        product.filter(|product| *product <= COMBINATIONS_MAX).ok_or_else(|| {
-            let lengths: Vec<String> = lengths.map(|length| length.to_string()).collect();
-            let message = format!(
-                "{} combinations are too many; allowed: up to {COMBINATIONS_MAX}; \
+        product
+            .filter(|product| *product <= COMBINATIONS_MAX)
+            .ok_or_else(|| {
+                let lengths: Vec<String> = lengths.map(|length| length.to_string()).collect();
+                let message = format!(
+                    "{} combinations are too many; allowed: up to {COMBINATIONS_MAX}; \
                  help: let keys move together with [[zip]], or make several sweeps",
-                lengths.join(" x ")
-            );
-            let place = self.keys().next().map(|key| &key.key_place);
-            vec![sweep_error("axes", place, &message)]
-        })
+                    lengths.join(" x ")
+                );
+                let place = self.keys().next().map(|key| &key.key_place);
+                vec![sweep_error("axes", place, &message)]
+            })
     }
 
     /// The number of the value on each axis.
@@ -47,9 +52,14 @@ impl SweepFile {
 
     /// Each key of the axes with the text of its value.
     pub fn coordinates(&self, combination: u64) -> impl Iterator<Item = (&str, &str)> {
-        self.axes.iter().zip(self.values(combination)).flat_map(|(axis, value)| {
-            axis.keys.iter().map(move |key| (key.key.as_str(), key.texts[value].as_str()))
-        })
+        self.axes
+            .iter()
+            .zip(self.values(combination))
+            .flat_map(|(axis, value)| {
+                axis.keys
+                    .iter()
+                    .map(move |key| (key.key.as_str(), key.texts[value].as_str()))
+            })
     }
 
     /// The labels of the policies of a combination, if there is an axis `policy`.
@@ -64,7 +74,9 @@ impl SweepFile {
             let has = |text: &str| texts.iter().any(|wanted| wanted == text);
             let mut axes = self.axes.iter().zip(values);
             axes.any(|(axis, value)| {
-                axis.keys.iter().any(|k| k.key == *key && has(&k.texts[*value]))
+                axis.keys
+                    .iter()
+                    .any(|k| k.key == *key && has(&k.texts[*value]))
             }) || key == POLICY && policy.map_or(unknown, has)
         })
     }
@@ -72,15 +84,23 @@ impl SweepFile {
     /// Whether the rules leave a point; without a policy, whether they may leave any of the combination.
     pub(super) fn keeps(&self, values: &[usize], policy: Option<&str>) -> bool {
         let any = |rules: &[Rule], unknown| {
-            rules.iter().any(|rule| self.selects(rule, values, policy, unknown))
+            rules
+                .iter()
+                .any(|rule| self.selects(rule, values, policy, unknown))
         };
         (self.include.is_empty() || any(&self.include, true)) && !any(&self.exclude, false)
     }
 
     /// Sets, for each point, the point that it is compared with: equal in everything that `baseline` does not name.
     pub(super) fn set_baselines(&self, points: &mut [PlannedPoint]) -> Checked<()> {
-        let Some(rule) = &self.baseline else { return Ok(()) };
-        let names = |key: &str| rule.conditions.iter().find(|condition| condition.key == key);
+        let Some(rule) = &self.baseline else {
+            return Ok(());
+        };
+        let names = |key: &str| {
+            rule.conditions
+                .iter()
+                .find(|condition| condition.key == key)
+        };
         let by_label = names(POLICY)
             .is_some_and(|condition| points.iter().any(|p| condition.texts.contains(&p.label)));
         let rest = |point: &PlannedPoint| {
@@ -101,14 +121,22 @@ impl SweepFile {
         }
         if baselines.is_empty() {
             let named = |point: &PlannedPoint| {
-                let axes = self.coordinates(point.combination).filter(|(key, _)| *key != POLICY);
-                let all =
-                    axes.chain([(POLICY, &*point.label)]).filter(|(key, _)| names(key).is_some());
-                all.map(|(key, text)| format!("{key} = {text}")).collect::<Vec<_>>().join(" and ")
+                let axes = self
+                    .coordinates(point.combination)
+                    .filter(|(key, _)| *key != POLICY);
+                let all = axes
+                    .chain([(POLICY, &*point.label)])
+                    .filter(|(key, _)| names(key).is_some());
+                all.map(|(key, text)| format!("{key} = {text}"))
+                    .collect::<Vec<_>>()
+                    .join(" and ")
             };
             let there: BTreeSet<String> = points.iter().map(named).collect();
             let there: Vec<String> = there.into_iter().take(SHOWN_MAX).collect();
-            let message = format!("matches no point; allowed: for example {}", there.join(", or "));
+            let message = format!(
+                "matches no point; allowed: for example {}",
+                there.join(", or ")
+            );
             return Err(vec![sweep_error("baseline", Some(&rule.place), &message)]);
         }
         for point in points {
@@ -121,10 +149,19 @@ impl SweepFile {
 /// Overrides of the command line that an axis would undo.
 pub(super) fn undone(file: &SweepFile, overrides: &[(String, String)]) -> Vec<ConfigError> {
     let clash = |(key, value): &(String, String)| {
-        let axis = file.keys().find(|axis| overlap(&axis.key, &with_policy(key)))?;
+        let axis = file
+            .keys()
+            .find(|axis| overlap(&axis.key, &with_policy(key)))?;
         let problem = format!("the axis `{}` varies it", axis.key);
-        let (origin, span) = (Origin::Override(format!("{key}={value}")), Some(0..key.len()));
-        let error = ConfigError { origin, span, ..ConfigError::new(key, problem) };
+        let (origin, span) = (
+            Origin::Override(format!("{key}={value}")),
+            Some(0..key.len()),
+        );
+        let error = ConfigError {
+            origin,
+            span,
+            ..ConfigError::new(key, problem)
+        };
         Some(error.fix("leave it out, or write it into the values of the axis"))
     };
     overrides.iter().filter_map(clash).collect()
@@ -155,7 +192,11 @@ impl<'f> ErrorList<'f> {
             visited: Vec::new(),
             found: Vec::new(),
         };
-        let conditions = file.include.iter().chain(&file.exclude).flat_map(|r| &r.conditions);
+        let conditions = file
+            .include
+            .iter()
+            .chain(&file.exclude)
+            .flat_map(|r| &r.conditions);
         let mut known = conditions.filter(|condition| condition.key != POLICY);
         errors.are_rules_sound = known.all(|c| errors.check_condition("", c).is_empty());
         errors
@@ -190,9 +231,15 @@ impl<'f> ErrorList<'f> {
     /// All errors of rules and points. `points` is the number of points.
     pub fn errors(self, points: usize) -> Vec<ConfigError> {
         let found = self.found.iter();
-        let mut errors: Vec<ConfigError> =
-            found.map(|(error, count, first)| self.named(error, *count, *first)).collect();
-        let SweepFile { include, exclude, baseline, .. } = self.file;
+        let mut errors: Vec<ConfigError> = found
+            .map(|(error, count, first)| self.named(error, *count, *first))
+            .collect();
+        let SweepFile {
+            include,
+            exclude,
+            baseline,
+            ..
+        } = self.file;
         for (rule, used) in include.iter().chain(exclude).zip(&self.used) {
             let conditions = rule.conditions.iter();
             let wrong = conditions.flat_map(|c| self.check_condition(&rule.path, c));
@@ -214,8 +261,9 @@ impl<'f> ErrorList<'f> {
         if errors.is_empty() && points == 0 {
             let rule = include.first().or(exclude.first());
             // `exclude` instead of `exclude.0`.
-            let key =
-                rule.map_or("axes", |r| r.path.trim_end_matches(|c: char| !c.is_alphabetic()));
+            let key = rule.map_or("axes", |r| {
+                r.path.trim_end_matches(|c: char| !c.is_alphabetic())
+            });
             let message = "the rules leave no point; help: exclude less, or include more";
             errors.push(sweep_error(key, rule.map(|rule| &rule.place), message));
         }
@@ -226,7 +274,10 @@ impl<'f> ErrorList<'f> {
     fn named(&self, error: &ConfigError, count: usize, first: u64) -> ConfigError {
         let mut error = error.clone();
         let axes = || self.file.axes.iter().enumerate();
-        let span = error.span.clone().filter(|_| error.origin == Origin::Overlay);
+        let span = error
+            .span
+            .clone()
+            .filter(|_| error.origin == Origin::Overlay);
         let place = span.and_then(|span| {
             axes().find_map(|(i, axis)| {
                 let within = |value: &usize| {
@@ -240,11 +291,15 @@ impl<'f> ErrorList<'f> {
             place.is_none_or(|(axis, value)| self.file.values(**combination)[axis] == value)
         };
         if count < self.visited.iter().filter(has_value).count() {
-            let varied = axes().zip(self.file.values(first)).filter(|((i, axis), _)| {
-                place.is_none_or(|(own, _)| own != *i) && axis.keys[0].values.len() > 1
-            });
+            let varied = axes()
+                .zip(self.file.values(first))
+                .filter(|((i, axis), _)| {
+                    place.is_none_or(|(own, _)| own != *i) && axis.keys[0].values.len() > 1
+                });
             let named = varied.flat_map(|((_, axis), value)| {
-                axis.keys.iter().map(move |key| format!("{} = {}", key.key, key.texts[value]))
+                axis.keys
+                    .iter()
+                    .map(move |key| format!("{} = {}", key.key, key.texts[value]))
             });
             let named = named.collect::<Vec<_>>().join(", ");
             error.problem = format!("{} (with {named})", error.problem);
@@ -254,26 +309,44 @@ impl<'f> ErrorList<'f> {
 
     /// Errors of a key or values that no point has.
     fn check_condition(&self, rule: &str, condition: &Keyed) -> Vec<ConfigError> {
-        let Keyed { key, key_place, values, texts } = condition;
+        let Keyed {
+            key,
+            key_place,
+            values,
+            texts,
+        } = condition;
         let path = format!("{rule}.{key}");
         let axis = self.file.keys().find(|axis| axis.key == *key);
         if axis.is_none() && key != POLICY {
-            let keys = self.file.keys().map(|key| key.key.as_str()).filter(|key| *key != POLICY);
+            let keys = self
+                .file
+                .keys()
+                .map(|key| key.key.as_str())
+                .filter(|key| *key != POLICY);
             let keys: Vec<&str> = keys.chain([POLICY]).collect();
             let error = sweep_error(&path, Some(key_place), "no axis has this key");
             let error = error.allowed(keys.join(", "));
-            return vec![ConfigError { fix: did_you_mean(key, &keys), ..error }];
+            return vec![ConfigError {
+                fix: did_you_mean(key, &keys),
+                ..error
+            }];
         }
         let policies = self.policies.iter().filter(|_| key == POLICY);
         let known = axis.iter().flat_map(|axis| &axis.texts).chain(policies);
         let known = unique(known.map(String::as_str));
         // If no scenario can be made, the policies are not known.
         let is_unknown = |text: &str| !known.is_empty() && !known.contains(&text);
-        let unknown = texts.iter().zip(values).filter(|(text, _)| is_unknown(text));
+        let unknown = texts
+            .iter()
+            .zip(values)
+            .filter(|(text, _)| is_unknown(text));
         let error = |(text, node): (&String, &Node)| {
             let error = sweep_error(&path, Some(&node.place), "no point has this value");
             let allowed = format!("a value of the axis as written there: {}", known.join(", "));
-            ConfigError { fix: did_you_mean(text, &known), ..error.allowed(allowed) }
+            ConfigError {
+                fix: did_you_mean(text, &known),
+                ..error.allowed(allowed)
+            }
         };
         unknown.map(error).collect()
     }
@@ -301,7 +374,9 @@ mod tests {
         let found: Vec<String> = (0..file.combinations().expect("few"))
             .filter(|combination| file.keeps(&file.values(*combination), None))
             .map(|combination| {
-                let keys = file.coordinates(combination).map(|(key, text)| format!("{key}{text}"));
+                let keys = file
+                    .coordinates(combination)
+                    .map(|(key, text)| format!("{key}{text}"));
                 keys.collect::<Vec<_>>().join(" ")
             })
             .collect();

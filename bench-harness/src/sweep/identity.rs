@@ -25,8 +25,11 @@ pub const COMMIT: &str = match option_env!("LBSIM_COMMIT") {
 };
 
 /// Digest of this program: nothing else tells whether the code of a policy of its own has changed.
-static PROGRAM: LazyLock<String> =
-    LazyLock::new(|| std::env::current_exe().and_then(|path| digest_of(&path)).unwrap_or_default());
+static PROGRAM: LazyLock<String> = LazyLock::new(|| {
+    std::env::current_exe()
+        .and_then(|path| digest_of(&path))
+        .unwrap_or_default()
+});
 
 /// The first 128 bits of a SHA-256 digest, as 32 hexadecimal digits.
 pub fn digest(bytes: &[u8]) -> String {
@@ -62,7 +65,9 @@ pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
     canonical.drill = DrillConfig::default();
     canonical.guessed.clear();
     let checks = |policy| scenario.balancer(policy).health.health_checks;
-    let asks = (0..scenario.policies.len()).filter_map(checks).any(|checks| checks.are_requests());
+    let asks = (0..scenario.policies.len())
+        .filter_map(checks)
+        .any(|checks| checks.are_requests());
     for fault in &mut canonical.faults {
         if let FaultKind::FailFast { passes_checks, .. } = &mut fault.kind {
             // Checks that only connect always pass.
@@ -79,7 +84,11 @@ pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let is_custom = |policy: &PolicyConfig| matches!(policy.plain(), PolicyConfig::Custom(_));
-    let program = scenario.policies.iter().any(is_custom).then(|| LazyLock::force(&PROGRAM));
+    let program = scenario
+        .policies
+        .iter()
+        .any(is_custom)
+        .then(|| LazyLock::force(&PROGRAM));
     digest(format!("{SCHEMA} {ENGINE} {metrics:?} {canonical:?} {trace:?} {program:?}").as_bytes())
 }
 
@@ -108,7 +117,10 @@ mod tests {
                 workload.arrivals.poisson.rate = '70%'
                 faults = [{{ at = '1s', fail_fast = {{ servers = '0..1', checks = '{checks}' }} }}]"
             );
-            of_scenario(&Scenario::parse(&text, &[], &|_| unreachable!()).expect("valid"), None)
+            of_scenario(
+                &Scenario::parse(&text, &[], &|_| unreachable!()).expect("valid"),
+                None,
+            )
         };
         assert_eq!(id("connection", "pass"), id("connection", "fail"));
         assert_ne!(id("request", "pass"), id("request", "fail"));
@@ -126,10 +138,15 @@ mod tests {
         assert_eq!(changed(|s| s.name = "other".to_owned()), id);
         assert_eq!(changed(|s| s.replications = 9), id);
         assert_ne!(changed(|s| s.seed = 2), id);
-        assert_ne!(changed(|s| s.policies.extend(PolicyConfig::named("lowest_latency"))), id);
+        assert_ne!(
+            changed(|s| s.policies.extend(PolicyConfig::named("lowest_latency"))),
+            id
+        );
         // Less than a nanosecond.
         let service = |s: &mut Scenario| {
-            s.servers[0].service = ServiceDistribution::Exponential { mean_ns: 10e6 + 0.25 };
+            s.servers[0].service = ServiceDistribution::Exponential {
+                mean_ns: 10e6 + 0.25,
+            };
         };
         assert_ne!(changed(service), id);
         assert_ne!(of_scenario(&scenario, Some("00")), id);

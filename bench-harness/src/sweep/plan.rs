@@ -92,7 +92,10 @@ impl Subject {
 impl Plan {
     /// Plans a scenario that was read from the file `path`, or from the texts of `inputs`.
     pub fn of_scenario(scenario: Scenario, inputs: Inputs, path: &Path) -> Checked<Self> {
-        let file = SweepFile { name: scenario.name.clone(), ..SweepFile::default() };
+        let file = SweepFile {
+            name: scenario.name.clone(),
+            ..SweepFile::default()
+        };
         let mut draft = Draft::new(inputs, path, &[]);
         let trace = draft.trace(&scenario)?;
         let labels = policy_labels(&scenario).into_iter().enumerate().collect();
@@ -122,7 +125,10 @@ impl Plan {
             let labels = policy_labels(&scenario).into_iter().enumerate().collect();
             draft.add_setting(combination, scenario, trace.as_deref(), labels);
         }
-        Ok(draft.finish(SweepFile { axes, ..SweepFile::default() }))
+        Ok(draft.finish(SweepFile {
+            axes,
+            ..SweepFile::default()
+        }))
     }
 
     /// Plans the sweep file in `inputs`, which lies in `folder`. Scenarios may name the policies in `custom` too. Returns
@@ -137,7 +143,11 @@ impl Plan {
             Ok(file) => Ok(draft.finish(file)),
             Err(mut errors) => {
                 sort_by_place(&mut errors);
-                Err(PlanErrors { base_path: draft.files.path, base: draft.inputs.scenario, errors })
+                Err(PlanErrors {
+                    base_path: draft.files.path,
+                    base: draft.inputs.scenario,
+                    errors,
+                })
             }
         }
     }
@@ -162,17 +172,27 @@ impl Plan {
                 (checks.fast_interval_ns, checks.down_interval_ns) = (None, None);
             }
         }
-        let Retries { attempt_timeout_ns, connect_timeout_ns, .. } =
-            scenario.workload.attempts.retries;
-        scenario.workload.attempts.retries =
-            Retries { attempt_timeout_ns, connect_timeout_ns, ..Retries::default() };
+        let Retries {
+            attempt_timeout_ns,
+            connect_timeout_ns,
+            ..
+        } = scenario.workload.attempts.retries;
+        scenario.workload.attempts.retries = Retries {
+            attempt_timeout_ns,
+            connect_timeout_ns,
+            ..Retries::default()
+        };
         let trace = match &scenario.workload.arrivals {
             Arrivals::Trace(TraceConfig { file, .. }) => self.inputs.traces.get(file),
             _ => None,
         };
         let id = identity::of_scenario(&scenario, trace.map(String::as_str));
         // A warm-up that is found depends on the other policies.
-        let found_with = if scenario.warmup_auto { &subject.id } else { "" };
+        let found_with = if scenario.warmup_auto {
+            &subject.id
+        } else {
+            ""
+        };
         format!("{id}-{found_with}-without-failures-{replication}")
     }
 
@@ -197,13 +217,21 @@ impl Plan {
         let axes = self.file.coordinates(point.combination);
         let axes = axes.filter(|(key, _)| *key != POLICY);
         let parts = [(POLICY, point.label.as_str())].into_iter().chain(axes);
-        parts.map(|(key, text)| format!("{key} = {text}")).collect::<Vec<_>>().join(", ")
+        parts
+            .map(|(key, text)| format!("{key} = {text}"))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 
 /// Whether every connection to a server is accepted, and in the same time.
 fn is_always_reachable(scenario: &Scenario) -> bool {
-    let Scenario { faults, chaos, network, .. } = scenario;
+    let Scenario {
+        faults,
+        chaos,
+        network,
+        ..
+    } = scenario;
     let delays = [&network.node_server, &network.server_node];
     let stays = |fault: &Fault| {
         use FaultKind::{FailFast, NodeCrash, Slow};
@@ -213,14 +241,29 @@ fn is_always_reachable(scenario: &Scenario) -> bool {
         && chaos.is_none()
         && !scenario.is_scaled()
         && network.between_zones.is_none()
-        && delays.iter().all(|delay| matches!(delay, DelayDistribution::Constant { .. }))
+        && delays
+            .iter()
+            .all(|delay| matches!(delay, DelayDistribution::Constant { .. }))
 }
 
 /// The scenario of `inputs`; of a sweep its base.
 pub fn scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> Checked<Scenario> {
-    let Inputs { scenario: text, overrides, files, .. } = inputs;
+    let Inputs {
+        scenario: text,
+        overrides,
+        files,
+        ..
+    } = inputs;
     let read = |name: &str| files.get(name).cloned().ok_or_else(String::new);
-    Source { text, overrides, read: &read, metrics: None, check: None, custom }.parse()
+    Source {
+        text,
+        overrides,
+        read: &read,
+        metrics: None,
+        check: None,
+        custom,
+    }
+    .parse()
 }
 
 #[derive(Default)]
@@ -240,15 +283,25 @@ struct Draft<'c> {
 impl<'c> Draft<'c> {
     fn new(mut inputs: Inputs, path: &Path, custom: &'c [CustomPolicy]) -> Self {
         let texts = RefCell::new(std::mem::take(&mut inputs.files));
-        let files = NamedFiles { path: path.to_owned(), texts };
-        Self { custom, inputs, files, ..Self::default() }
+        let files = NamedFiles {
+            path: path.to_owned(),
+            texts,
+        };
+        Self {
+            custom,
+            inputs,
+            files,
+            ..Self::default()
+        }
     }
 
     /// Reads the sweep file and its base scenario, and adds all points.
     fn add_points(&mut self, folder: &Path) -> Checked<SweepFile> {
         let (file, mut errors) =
             SweepFile::parse(self.inputs.sweep.as_deref().unwrap_or_default())?;
-        let Some((name, place)) = &file.base else { return Err(errors) };
+        let Some((name, place)) = &file.base else {
+            return Err(errors);
+        };
         self.files.path = folder.join(name);
         if self.inputs.scenario.is_empty() {
             let text = files::read(&self.files.path);
@@ -268,9 +321,16 @@ impl<'c> Draft<'c> {
         errors.extend(found.errors(self.points.len()));
         let scenario = self.subjects.first().map(|subject| &subject.scenario);
         let is_unknown = |name| scenario.is_some_and(|own| Place::of(own, name).is_none());
-        let unknown = file.metrics.iter().filter(|(metric, _)| is_unknown(metric.name));
+        let unknown = file
+            .metrics
+            .iter()
+            .filter(|(metric, _)| is_unknown(metric.name));
         errors.extend(unknown.map(|(_, place)| {
-            sweep_error("metrics", Some(place), "the scenario has no such fleet behind")
+            sweep_error(
+                "metrics",
+                Some(place),
+                "the scenario has no such fleet behind",
+            )
         }));
         if !errors.is_empty() {
             return Err(errors);
@@ -290,7 +350,13 @@ impl<'c> Draft<'c> {
         let values = file.values(combination);
         let known = file.policies(&values);
         let is_kept = match known {
-            Some(labels) => labels.iter().filter(|l| errors.keeps(&values, Some(l))).count() > 0,
+            Some(labels) => {
+                labels
+                    .iter()
+                    .filter(|l| errors.keeps(&values, Some(l)))
+                    .count()
+                    > 0
+            }
             None => errors.keeps(&values, None),
         };
         // A value that names no policy is an error of the scenario.
@@ -306,7 +372,9 @@ impl<'c> Draft<'c> {
         errors.visit(combination, Vec::new());
         let labels = known.map_or_else(|| policy_labels(&scenario), <[String]>::to_vec);
         let labels = labels.into_iter().enumerate();
-        let kept = labels.filter(|(_, label)| errors.keeps(&values, Some(label))).collect();
+        let kept = labels
+            .filter(|(_, label)| errors.keeps(&values, Some(label)))
+            .collect();
         self.add_setting(combination, scenario, trace.as_deref(), kept);
     }
 
@@ -323,11 +391,27 @@ impl<'c> Draft<'c> {
         let overlays: Vec<Overlay<'_>> = overlays.collect();
         let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
         let read = |name: &str| self.files.read(name);
-        let Inputs { sweep, scenario: text, overrides, .. } = &self.inputs;
+        let Inputs {
+            sweep,
+            scenario: text,
+            overrides,
+            ..
+        } = &self.inputs;
         let metrics = Some(&metrics[..]);
         let (check, custom) = (None, self.custom);
-        let source = Source { text, overrides, read: &read, metrics, check, custom };
-        source.parse_over(base.clone(), sweep.as_deref().unwrap_or_default(), &overlays)
+        let source = Source {
+            text,
+            overrides,
+            read: &read,
+            metrics,
+            check,
+            custom,
+        };
+        source.parse_over(
+            base.clone(),
+            sweep.as_deref().unwrap_or_default(),
+            &overlays,
+        )
     }
 
     /// Adds a point for each of these policies, given by their indices and labels.
@@ -345,7 +429,13 @@ impl<'c> Draft<'c> {
         for (index, label) in policies {
             let subject = self.subject(&scenario, index, trace);
             let policy = index as u32;
-            self.points.push(PlannedPoint { combination, policy, label, subject, baseline: None });
+            self.points.push(PlannedPoint {
+                combination,
+                policy,
+                label,
+                subject,
+                baseline: None,
+            });
         }
     }
 
@@ -366,7 +456,10 @@ impl<'c> Draft<'c> {
                 warmup_with: Vec::new(),
             });
             if scenario.warmup_auto {
-                let without_policies = Scenario { policies: Vec::new(), ..alone };
+                let without_policies = Scenario {
+                    policies: Vec::new(),
+                    ..alone
+                };
                 let group = identity::of_scenario(&without_policies, trace);
                 self.groups.entry(group).or_default().push(number);
             }
@@ -401,22 +494,46 @@ impl<'c> Draft<'c> {
                 subject.warmup_with.clone_from(group);
             }
         }
-        let Self { replications, subjects, points, files: NamedFiles { path, texts }, .. } = self;
-        let inputs = Inputs { files: texts.into_inner(), ..self.inputs };
-        Plan { file, inputs, replications, subjects, points, path }
+        let Self {
+            replications,
+            subjects,
+            points,
+            files: NamedFiles { path, texts },
+            ..
+        } = self;
+        let inputs = Inputs {
+            files: texts.into_inner(),
+            ..self.inputs
+        };
+        Plan {
+            file,
+            inputs,
+            replications,
+            subjects,
+            points,
+            path,
+        }
     }
 
     /// Puts the longest runs first, so that shards take about equally long.
     fn sort_subjects(&mut self) {
         let mut order: Vec<u32> = (0..self.subjects.len() as u32).collect();
         order.sort_by_key(|number| Reverse(self.subjects[*number as usize].job.cost_ns));
-        self.subjects = order.iter().map(|n| self.subjects[*n as usize].clone()).collect();
+        self.subjects = order
+            .iter()
+            .map(|n| self.subjects[*n as usize].clone())
+            .collect();
         let mut places = vec![0; order.len()];
         for (place, number) in (0..).zip(&order) {
             places[*number as usize] = place;
         }
         let groups = self.groups.values_mut().flatten();
-        for number in self.points.iter_mut().map(|point| &mut point.subject).chain(groups) {
+        for number in self
+            .points
+            .iter_mut()
+            .map(|point| &mut point.subject)
+            .chain(groups)
+        {
             *number = places[*number as usize];
         }
     }

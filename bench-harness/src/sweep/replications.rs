@@ -30,8 +30,16 @@ impl Replications {
         let place = |target: &Target| Some((Place::of(scenario, &target.metric)?, target.clone()));
         let targets: Vec<_> = scenario.target.iter().filter_map(place).collect();
         let least = scenario.replications;
-        let most = if targets.is_empty() { least } else { scenario.replications_max.max(least) };
-        Self { least, most, targets }
+        let most = if targets.is_empty() {
+            least
+        } else {
+            scenario.replications_max.max(least)
+        };
+        Self {
+            least,
+            most,
+            targets,
+        }
     }
 
     /// In which of `count` shards a run is. With targets, a shard gets whole subjects.
@@ -81,13 +89,29 @@ mod tests {
     fn needed(targets: usize, values: &[f64]) -> u32 {
         let metric = METRICS[0].name.to_owned();
         let place = Place::of(&Scenario::default(), &metric).expect("a metric");
-        let target = (place, Target { metric, half_width: HalfWidth::Absolute(1.0) });
+        let target = (
+            place,
+            Target {
+                metric,
+                half_width: HalfWidth::Absolute(1.0),
+            },
+        );
         let most = if targets > 0 { 10 } else { 2 };
-        let rule = Replications { least: 2, most, targets: vec![target; targets] };
+        let rule = Replications {
+            least: 2,
+            most,
+            targets: vec![target; targets],
+        };
         let run = |(replication, value): (u32, &f64)| {
-            let figures =
-                Figures { metrics: vec![Some(*value); METRICS.len()], ..Figures::default() };
-            Run { replication, outcome: Ok(figures), details: None }
+            let figures = Figures {
+                metrics: vec![Some(*value); METRICS.len()],
+                ..Figures::default()
+            };
+            Run {
+                replication,
+                outcome: Ok(figures),
+                details: None,
+            }
         };
         let runs: Vec<Run> = (0..).zip(values).map(run).collect();
         let mut asked = 0;

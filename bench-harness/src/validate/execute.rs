@@ -43,9 +43,15 @@ impl RunSettings<'_> {
         let longest = results.iter().filter_map(factor).fold(0.0, f64::max);
         // A spread is known roughly: half as much again.
         let window = window * (1.5 * longest).clamp(AGAIN, limit);
-        self.measure_again(case, &mut results, 2, window, |result| factor(result).is_some())?;
+        self.measure_again(case, &mut results, 2, window, |result| {
+            factor(result).is_some()
+        })?;
         // A target that was too wide at first and missed only now is measured again as well.
-        let window = results.iter().map(|result| result.window).fold(0.0, f64::max) * AGAIN;
+        let window = results
+            .iter()
+            .map(|result| result.window)
+            .fold(0.0, f64::max)
+            * AGAIN;
         self.measure_again(case, &mut results, 3, window, |result| {
             result.round == 2 && result.first != Verdict::Miss && result.verdict == Verdict::Miss
         })?;
@@ -63,7 +69,11 @@ impl RunSettings<'_> {
                 // Too rare for the first run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
                 let is_unknown = result.verdict == Verdict::NoValue || is_unseen;
-                if is_unknown { f64::INFINITY } else { excess(result) }
+                if is_unknown {
+                    f64::INFINITY
+                } else {
+                    excess(result)
+                }
             });
             window = (window * MARGIN * factors.fold(0.1, f64::max)).min(longest);
         }
@@ -87,11 +97,17 @@ impl RunSettings<'_> {
             return Some(());
         }
         let experiment = &case.experiment;
-        let window =
-            if experiment.is_scalable { window.min(experiment.longest) } else { experiment.pilot };
+        let window = if experiment.is_scalable {
+            window.min(experiment.longest)
+        } else {
+            experiment.pilot
+        };
         for (result, again) in results.iter_mut().zip(self.measure(case, window, round)?) {
             if is_chosen(result) {
-                *result = Comparison { first: result.verdict, ..again };
+                *result = Comparison {
+                    first: result.verdict,
+                    ..again
+                };
             }
         }
         Some(())
@@ -111,7 +127,10 @@ impl RunSettings<'_> {
                     return None;
                 }
             }
-            let run = RunView { scenario: &scenario, result: &simulation.finish() };
+            let run = RunView {
+                scenario: &scenario,
+                result: &simulation.finish(),
+            };
             invariants::check(&run);
             let measured = |target: &Target| (target.measure)(&run, target.at) / target.per;
             Some(case.targets.iter().map(measured).collect())
@@ -120,7 +139,9 @@ impl RunSettings<'_> {
         let values = values?;
         let results = case.targets.iter().enumerate().map(|(index, target)| {
             let values: Vec<f64> = values.iter().map(|of_run| of_run[index]).collect();
-            let judged = target.rule.judge(target.known, target.error, target.range, &values);
+            let judged = target
+                .rule
+                .judge(target.known, target.error, target.range, &values);
             Comparison {
                 case: target.case.clone(),
                 table: case.table.to_owned(),

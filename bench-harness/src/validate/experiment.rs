@@ -37,7 +37,9 @@ impl Experiment {
         let sample = if self.sample > 0.0 {
             quanta(self.sample)
         } else {
-            (quanta(window) / self.samples).max(quanta(0.5)).max(all.div_ceil(SAMPLES_MAX))
+            (quanta(window) / self.samples)
+                .max(quanta(0.5))
+                .max(all.div_ceil(SAMPLES_MAX))
         };
         // Whole samples, so that those of the warm-up can be left out.
         let warmup = quanta(self.warmup).next_multiple_of(sample);
@@ -89,7 +91,12 @@ impl RunView<'_> {
     }
 
     pub fn bins(&self) -> &[Bin] {
-        let Scenario { warmup_ns, duration_ns, engine, .. } = self.scenario;
+        let Scenario {
+            warmup_ns,
+            duration_ns,
+            engine,
+            ..
+        } = self.scenario;
         let bin = |ns: Nanos| (ns / engine.sample_interval_ns) as usize;
         &self.result.series[bin(*warmup_ns)..bin(*duration_ns).min(self.result.series.len())]
     }
@@ -109,7 +116,11 @@ mod tests {
     fn a_run_has_whole_samples_and_not_too_many() {
         let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
         for (warmup, samples, window) in [(40.3, 20_000, 333.3), (2e5, 900_000, 9e5)] {
-            let experiment = Experiment { warmup, samples, ..case.experiment.clone() };
+            let experiment = Experiment {
+                warmup,
+                samples,
+                ..case.experiment.clone()
+            };
             let scenario = experiment.scenario("a-b=1@c", window, 9);
             let sample_ns = scenario.engine.sample_interval_ns;
             let (warmup_ns, duration_ns) = (scenario.warmup_ns, scenario.duration_ns);

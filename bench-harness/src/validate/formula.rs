@@ -19,9 +19,16 @@ const OPERATORS: [Operator; 11] = [
 
 /// The value of a formula, where `name` gives the values of names.
 pub fn value(formula: &str, name: &dyn Fn(&str) -> f64) -> f64 {
-    let mut reader = Reader { rest: formula, name };
+    let mut reader = Reader {
+        rest: formula,
+        name,
+    };
     let value = reader.formula(0);
-    assert!(reader.rest.is_empty(), "`{formula}` is no formula from `{}` on", reader.rest);
+    assert!(
+        reader.rest.is_empty(),
+        "`{formula}` is no formula from `{}` on",
+        reader.rest
+    );
     value
 }
 
@@ -41,8 +48,9 @@ impl Reader<'_> {
     /// Reads as far as operators bind at least so strongly.
     fn formula(&mut self, weakest: u8) -> f64 {
         let mut value = self.operand();
-        while let Some((sign, strength, apply)) =
-            OPERATORS.iter().find(|(sign, ..)| self.rest.starts_with(sign))
+        while let Some((sign, strength, apply)) = OPERATORS
+            .iter()
+            .find(|(sign, ..)| self.rest.starts_with(sign))
             && *strength >= weakest
         {
             self.skips(sign);
@@ -54,7 +62,10 @@ impl Reader<'_> {
     /// Reads a number, a name, a function or a formula in parentheses.
     fn operand(&mut self) -> f64 {
         let is_of_word = |c: char| c.is_alphanumeric() || "_.".contains(c);
-        let end = self.rest.find(|c| !is_of_word(c)).unwrap_or(self.rest.len());
+        let end = self
+            .rest
+            .find(|c| !is_of_word(c))
+            .unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest.trim_start();
         if !self.skips("(") {

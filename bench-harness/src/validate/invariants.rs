@@ -20,7 +20,10 @@ pub fn check(run: &RunView<'_>) {
     let busy_ns: u128 = result.servers.iter().map(|server| server.busy_ns).sum();
     let window = scenario.window();
     let window_ns = u128::from(window.end - window.start);
-    let slots = scenario.servers.iter().flat_map(|g| (0..g.count).map(|_| u128::from(g.capacity)));
+    let slots = scenario
+        .servers
+        .iter()
+        .flat_map(|g| (0..g.count).map(|_| u128::from(g.capacity)));
     let all_slots: u128 = slots.clone().sum();
     // Attempts that arrived in the window may be served after it.
     let later_ns = all_slots * u128::from(result.end_ns - window.end);
@@ -28,14 +31,38 @@ pub fn check(run: &RunView<'_>) {
     let mut servers = result.servers.iter().zip(slots);
     for (holds, rule) in [
         (total == result.total, "load balancers have all requests"),
-        (measured == result.measured, "load balancers have all measured requests"),
-        (result.latency.count() == answered, "the histogram has all latencies"),
+        (
+            measured == result.measured,
+            "load balancers have all measured requests",
+        ),
+        (
+            result.latency.count() == answered,
+            "the histogram has all latencies",
+        ),
         (is_mean_near, "the histogram has the mean latency"),
-        (result.waited <= result.served, "requests that waited were served"),
-        ((result.waited == 0) == (result.wait_sum_ns == 0), "requests that waited have a wait"),
-        (result.service_sum_ns <= most_service_ns, "servers are busy while they serve"),
-        (servers.all(|(s, slots)| s.busy_ns <= slots * window_ns), "slots limit the busy time"),
-        (result.series.iter().all(|b| u128::from(b.active) <= all_slots), "slots limit the load"),
+        (
+            result.waited <= result.served,
+            "requests that waited were served",
+        ),
+        (
+            (result.waited == 0) == (result.wait_sum_ns == 0),
+            "requests that waited have a wait",
+        ),
+        (
+            result.service_sum_ns <= most_service_ns,
+            "servers are busy while they serve",
+        ),
+        (
+            servers.all(|(s, slots)| s.busy_ns <= slots * window_ns),
+            "slots limit the busy time",
+        ),
+        (
+            result
+                .series
+                .iter()
+                .all(|b| u128::from(b.active) <= all_slots),
+            "slots limit the load",
+        ),
     ] {
         assert!(holds, "not true in {}: {rule}", scenario.name);
     }

@@ -15,15 +15,25 @@ pub type Measure = fn(&RunView<'_>, f64) -> f64;
 /// By the names that `data/oracles/tables.toml` uses.
 pub const MEASURES: &[(&str, Measure)] = &[
     // Requests
-    ("mean_latency", |run, _| run.metric("latency_ms_mean") / UNIT_MS),
-    ("mean_sojourn", |run, _| run.metric("latency_ms_mean") / UNIT_MS - run.delay()),
-    ("sd_sojourn", |run, _| run.result.latency.to_histogram().stdev() / UNIT),
+    ("mean_latency", |run, _| {
+        run.metric("latency_ms_mean") / UNIT_MS
+    }),
+    ("mean_sojourn", |run, _| {
+        run.metric("latency_ms_mean") / UNIT_MS - run.delay()
+    }),
+    ("sd_sojourn", |run, _| {
+        run.result.latency.to_histogram().stdev() / UNIT
+    }),
     ("sojourn_p50", |run, _| sojourn(run, 0.5)),
     ("sojourn_p90", |run, _| sojourn(run, 0.9)),
     ("sojourn_p99", |run, _| sojourn(run, 0.99)),
     ("sojourn_p999", |run, _| sojourn(run, 0.999)),
-    ("mean_wait", |run, _| run.result.wait_sum_ns as f64 / run.result.served as f64 / UNIT),
-    ("waited", |run, _| run.result.waited as f64 / run.result.served as f64),
+    ("mean_wait", |run, _| {
+        run.result.wait_sum_ns as f64 / run.result.served as f64 / UNIT
+    }),
+    ("waited", |run, _| {
+        run.result.waited as f64 / run.result.served as f64
+    }),
     ("answered", |run, _| run.share(Outcome::Ok)),
     ("unanswered", |run, _| 1.0 - run.share(Outcome::Ok)),
     ("answered_within", answered_within_s),
@@ -31,11 +41,15 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("accounted", |run, _| run.share(Outcome::Ok) + refused(run)),
     ("throughput", |run, _| throughput(run)),
     // Servers. Means over samples in time, so they do not follow from the sojourn times by Little's law.
-    ("in_system", |run, _| run.sampled(|bin| (bin.active + bin.waiting) as f64)),
+    ("in_system", |run, _| {
+        run.sampled(|bin| (bin.active + bin.waiting) as f64)
+    }),
     ("waiting", |run, _| run.sampled(|bin| bin.waiting as f64)),
     // Poisson arrivals see time averages, so this is the share of requests that wait where they wait only if all
     // slots are in use.
-    ("all_busy", |run, _| run.sampled(|bin| f64::from(bin.active >= run.scenario.slots()))),
+    ("all_busy", |run, _| {
+        run.sampled(|bin| f64::from(bin.active >= run.scenario.slots()))
+    }),
     ("busy", |run, _| busy(run)),
     // Slots in use as the load balancer counts them: from the decision to the response.
     ("taken", |run, _| busy(run) + throughput(run) * run.delay()),
@@ -53,10 +67,14 @@ pub const MEASURES: &[(&str, Measure)] = &[
         let alive = sum(run, |server| server.admitted + server.full);
         alive / (alive + sum(run, |server| server.arrived_dead))
     }),
-    ("survival", |run, _| sum(run, |server| server.completed) / sum(run, |server| server.admitted)),
+    ("survival", |run, _| {
+        sum(run, |server| server.completed) / sum(run, |server| server.admitted)
+    }),
     // Failure detection
     ("false_suspicions_per_s", |run, _| false_failures_per_s(run)),
-    ("frac_time_suspected", |run, _| run.metric("false_failure_share")),
+    ("frac_time_suspected", |run, _| {
+        run.metric("false_failure_share")
+    }),
     ("mean_false_suspicion_s", |run, _| {
         run.metric("false_failure_share") / false_failures_per_s(run)
     }),
@@ -67,29 +85,41 @@ pub const MEASURES: &[(&str, Measure)] = &[
         sum_ns as f64 / 1e9 / samples as f64 - seconds(run.scenario.engine.quantum_ns) / 2.0
     }),
     ("detection_mean", |run, _| mean(&detections_s(run))),
-    ("p_already_suspected", |run, _| share(&detections_s(run), |time| time == 0.0)),
+    ("p_already_suspected", |run, _| {
+        share(&detections_s(run), |time| time == 0.0)
+    }),
     ("detection", |run, quantile| {
         let times = detections_s(run);
         let place = (quantile * times.len() as f64).ceil() - 1.0;
         times.get(place as usize).copied().unwrap_or(f64::NAN)
     }),
     ("suspicion_mean", |run, _| mean(&periods_to_suspicion(run))),
-    ("suspicion_in_first", |run, _| share(&periods_to_suspicion(run), |periods| periods < 1.5)),
+    ("suspicion_in_first", |run, _| {
+        share(&periods_to_suspicion(run), |periods| periods < 1.5)
+    }),
     // Gossip
-    ("convergence_mean", |run, _| run.result.consistency.convergence.to_histogram().mean() / UNIT),
-    ("convergence_sd", |run, _| run.result.consistency.convergence.to_histogram().stdev() / UNIT),
+    ("convergence_mean", |run, _| {
+        run.result.consistency.convergence.to_histogram().mean() / UNIT
+    }),
+    ("convergence_sd", |run, _| {
+        run.result.consistency.convergence.to_histogram().stdev() / UNIT
+    }),
     ("mean_rounds", |run, _| mean_of_rounds(run, |rounds| rounds)),
     ("sd_rounds", |run, _| {
         let mean = mean_of_rounds(run, |rounds| rounds);
         mean_of_rounds(run, |rounds| (rounds - mean).powi(2)).sqrt()
     }),
-    ("all_informed_after", |run, round| mean_of_rounds(run, |rounds| f64::from(rounds <= round))),
+    ("all_informed_after", |run, round| {
+        mean_of_rounds(run, |rounds| f64::from(rounds <= round))
+    }),
     ("informed_after", informed_after),
 ];
 
 /// A quantile: the middle of the bucket that it falls into.
 fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
-    let Some(highest_ns) = run.result.latency.quantile_ns(quantile) else { return f64::NAN };
+    let Some(highest_ns) = run.result.latency.quantile_ns(quantile) else {
+        return f64::NAN;
+    };
     let bucket = bucket_of(highest_ns);
     let below_ns = bucket.checked_sub(1).map_or(0, highest_of);
     f64::midpoint(below_ns as f64, highest_of(bucket) as f64) / UNIT - run.delay()
@@ -98,7 +128,9 @@ fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
 fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
     let limit_ns = (limit_s * SECOND as f64) as u64;
     let histogram = run.result.latency.to_histogram();
-    let within = histogram.iter_recorded().take_while(|step| step.value_iterated_to() <= limit_ns);
+    let within = histogram
+        .iter_recorded()
+        .take_while(|step| step.value_iterated_to() <= limit_ns);
     let count: u64 = within.map(|step| step.count_since_last_iteration()).sum();
     count as f64 / run.result.measured.arrived as f64
 }
@@ -128,8 +160,11 @@ fn utilization_of_busiest(run: &RunView<'_>, _: f64) -> f64 {
     let most = planned.iter().copied().fold(0.0, f64::max);
     let servers = planned.iter().zip(&run.result.servers);
     let busiest = servers.filter(|&(&planned, _)| planned > most * (1.0 - 1e-6));
-    mean(&busiest.map(|(_, server)| server.busy_ns as f64).collect::<Vec<_>>())
-        / UNIT
+    mean(
+        &busiest
+            .map(|(_, server)| server.busy_ns as f64)
+            .collect::<Vec<_>>(),
+    ) / UNIT
         / run.window()
 }
 
@@ -143,7 +178,11 @@ fn false_failures_per_s(run: &RunView<'_>) -> f64 {
 fn detections_s(run: &RunView<'_>) -> Vec<f64> {
     let nodes = || run.result.nodes.iter().map(|node| &node.detection);
     let mut times = vec![0.0; nodes().map(|found| found.crashed_unused as usize).sum()];
-    times.extend(nodes().flat_map(|found| &found.detection_ns).map(|&ns| seconds(ns)));
+    times.extend(
+        nodes()
+            .flat_map(|found| &found.detection_ns)
+            .map(|&ns| seconds(ns)),
+    );
     times.sort_by(f64::total_cmp);
     times
 }
@@ -152,7 +191,9 @@ fn detections_s(run: &RunView<'_>) -> Vec<f64> {
 /// suspicion follows one interval after the probe.
 fn periods_to_suspicion(run: &RunView<'_>) -> Vec<f64> {
     let times_ns = run.result.membership.first_suspicion_ns.iter();
-    times_ns.map(|&ns| (ns.div_ceil(SERVICE_NS).max(2) - 1) as f64).collect()
+    times_ns
+        .map(|&ns| (ns.div_ceil(SERVICE_NS).max(2) - 1) as f64)
+        .collect()
 }
 
 fn mean(values: &[f64]) -> f64 {
@@ -185,7 +226,10 @@ fn mean_of_rounds(run: &RunView<'_>, value: impl Fn(f64) -> f64) -> f64 {
 ///
 /// A load balancer that knows it has a view as old as the report, any other one a view older by a whole interval.
 fn informed_after(run: &RunView<'_>, round: f64) -> f64 {
-    let (nodes, servers) = (run.result.nodes.len() as f64, run.result.servers.len() as u64);
+    let (nodes, servers) = (
+        run.result.nodes.len() as f64,
+        run.result.servers.len() as u64,
+    );
     let sample_ns = u128::from(run.scenario.engine.sample_interval_ns);
     let interval_ns = u128::from(run.scenario.heartbeat.interval_ns);
     let first = u128::from(run.scenario.warmup_ns) / sample_ns;

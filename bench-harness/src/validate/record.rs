@@ -52,7 +52,9 @@ pub fn write<'a>(
 ) -> Result<(), StoreError> {
     write_whole(file, |file| {
         let mut writer = csv::Writer::from_writer(file);
-        results.clone().try_for_each(|result| writer.serialize(result))?;
+        results
+            .clone()
+            .try_for_each(|result| writer.serialize(result))?;
         writer.flush()
     })
 }

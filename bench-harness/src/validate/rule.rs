@@ -53,8 +53,9 @@ impl Rule {
     /// Compares one value per replication with a known one, which has a standard error or may be off by `range`.
     pub fn judge(&self, known: f64, error: f64, range: f64, values: &[f64]) -> Judgement {
         let interval = mean_interval(values, CONFIDENCE);
-        let (mean, half_width) = interval
-            .map_or((f64::NAN, f64::INFINITY), |i| (i.mean, i.half_width.unwrap_or(f64::INFINITY)));
+        let (mean, half_width) = interval.map_or((f64::NAN, f64::INFINITY), |i| {
+            (i.mean, i.half_width.unwrap_or(f64::INFINITY))
+        });
         let t = student_t((values.len() as u32).max(2) - 1, CONFIDENCE);
         let allowed = half_width.hypot(t * error)
             + self.tolerance * known.abs()
@@ -69,7 +70,12 @@ impl Rule {
         } else {
             Verdict::Pass
         };
-        Judgement { mean, half_width, allowed, verdict }
+        Judgement {
+            mean,
+            half_width,
+            allowed,
+            verdict,
+        }
     }
 }
 
@@ -93,10 +99,15 @@ mod tests {
 
     #[test]
     fn near_and_narrow_passes_and_nothing_else_does() {
-        let rule = |widest| Rule { widest, least: 0.0, tolerance: 0.0 };
+        let rule = |widest| Rule {
+            widest,
+            least: 0.0,
+            tolerance: 0.0,
+        };
         let judged = |widest, error, mean: f64, by: f64| {
-            let values: Vec<f64> =
-                (0..20).map(|i| mean + if i % 2 == 0 { by } else { -by }).collect();
+            let values: Vec<f64> = (0..20)
+                .map(|i| mean + if i % 2 == 0 { by } else { -by })
+                .collect();
             rule(widest).judge(10.0, error, 0.0, &values).verdict
         };
         // 20 values 10 +- 0.1: the half width is 2.861 x 0.1026 / sqrt(20) = 0.0656.
@@ -111,7 +122,10 @@ mod tests {
 
     #[test]
     fn as_many_misses_are_allowed_as_chance_makes() {
-        assert_eq!([misses_allowed(0), misses_allowed(1), misses_allowed(10)], [0, 1, 2]);
+        assert_eq!(
+            [misses_allowed(0), misses_allowed(1), misses_allowed(10)],
+            [0, 1, 2]
+        );
         for n in [50, 500, 2_000] {
             let (mean, sd) = (n as f64 * 0.01, (n as f64 * 0.01 * 0.99).sqrt());
             let deviations = (misses_allowed(n) as f64 - mean) / sd;

@@ -97,7 +97,10 @@ pub struct Target {
 /// All cases, or those of `--quick`, whose name contains `only` or whose table has this name.
 pub fn cases(quick: bool, only: Option<&str>) -> Vec<Case> {
     let mut cases = Vec::new();
-    TABLES.table.iter().for_each(|table| table.add_cases(&mut cases));
+    TABLES
+        .table
+        .iter()
+        .for_each(|table| table.add_cases(&mut cases));
     cases.retain(|case| {
         only.is_none_or(|only| case.name.contains(only) || case.table == only)
             && (!quick || TABLES.quick.contains(&case.name))
@@ -106,7 +109,11 @@ pub fn cases(quick: bool, only: Option<&str>) -> Vec<Case> {
 }
 
 pub fn table_names() -> Vec<&'static str> {
-    TABLES.table.iter().map(|table| table.name.as_str()).collect()
+    TABLES
+        .table
+        .iter()
+        .map(|table| table.name.as_str())
+        .collect()
 }
 
 impl Table {
@@ -115,7 +122,11 @@ impl Table {
         for cells in csv::Reader::from_reader(text.as_bytes()).deserialize() {
             let cells: BTreeMap<String, String> = cells.expect("a whole row");
             for way in &self.ways {
-                let row = Row { table: self, cells: cells.clone(), way };
+                let row = Row {
+                    table: self,
+                    cells: cells.clone(),
+                    way,
+                };
                 let targets = row.targets();
                 let name = row.name("case");
                 match cases.last_mut() {
@@ -123,7 +134,12 @@ impl Table {
                     Some(case) if case.name == name => case.targets.extend(targets),
                     _ => {
                         let experiment = row.experiment();
-                        cases.push(Case { table: &self.name, name, experiment, targets });
+                        cases.push(Case {
+                            table: &self.name,
+                            name,
+                            experiment,
+                            targets,
+                        });
                     }
                 }
             }
@@ -149,7 +165,9 @@ impl Row {
         let holds = |when: &Option<String>| when.iter().all(|when| self.holds(when));
         let or_one = |formula: &Option<String>| self.number(formula.as_deref().unwrap_or("1"));
         let Table { compare, when, .. } = self.table;
-        let of_row = compare.iter().filter(|column| holds(when) && holds(&column.when));
+        let of_row = compare
+            .iter()
+            .filter(|column| holds(when) && holds(&column.when));
         let targets = of_row.map(|column| {
             let name = column.name.as_str();
             let cell = |suffix| self.cells.get(&format!("{name}_{suffix}"));
@@ -163,7 +181,9 @@ impl Row {
                 known: self.number(column.known.as_deref().unwrap_or(name)),
                 error: cell("se").map_or(0.0, |cell| number(cell)),
                 range: cell("range").map_or(0.0, |cell| number(cell)),
-                measure: of_measure.unwrap_or_else(|| panic!("no measure `{measure}`")).1,
+                measure: of_measure
+                    .unwrap_or_else(|| panic!("no measure `{measure}`"))
+                    .1,
                 at: or_one(&column.at),
                 per: or_one(&column.per),
             }
@@ -222,7 +242,10 @@ impl Row {
             "way" => self.way,
             way if way == self.way => "1",
             way if self.is_way(way) => "0",
-            _ => self.cells.get(column).unwrap_or_else(|| panic!("no column `{column}`")),
+            _ => self
+                .cells
+                .get(column)
+                .unwrap_or_else(|| panic!("no column `{column}`")),
         }
     }
 
@@ -272,7 +295,8 @@ mod tests {
         names.dedup();
         assert_eq!(names.len(), cases.len());
         for case in &cases {
-            case.experiment.scenario(&case.name, case.experiment.pilot, 1);
+            case.experiment
+                .scenario(&case.name, case.experiment.pilot, 1);
         }
         assert_eq!(super::cases(true, None).len(), TABLES.quick.len());
     }

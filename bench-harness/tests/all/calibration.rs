@@ -33,7 +33,9 @@ const LATENCIES: [(&str, f64); 4] = [
 type Row = BTreeMap<String, String>;
 
 static CELLS: LazyLock<toml::Table> = LazyLock::new(|| {
-    include_str!("../../data/calibration/cells.toml").parse().expect("cells.toml is TOML")
+    include_str!("../../data/calibration/cells.toml")
+        .parse()
+        .expect("cells.toml is TOML")
 });
 
 /// Python's `random.Random(seed)`, from which the recorded runs drew: the Mersenne Twister MT19937.
@@ -55,7 +57,11 @@ impl Schedule {
         }
         for step in 0..1247 {
             let i = step % 623 + 1;
-            let before = if i == 1 && step > 0 { state[623] } else { state[i - 1] };
+            let before = if i == 1 && step > 0 {
+                state[623]
+            } else {
+                state[i - 1]
+            };
             state[i] = if step < 624 {
                 (state[i] ^ mixed(before, 1_664_525)).wrapping_add(seed)
             } else {
@@ -63,7 +69,14 @@ impl Schedule {
             };
         }
         state[0] = 1 << 31;
-        Self { state, next: 0, rate_per_s, service_ms, at_s: 0.0, end_ns }
+        Self {
+            state,
+            next: 0,
+            rate_per_s,
+            service_ms,
+            at_s: 0.0,
+            end_ns,
+        }
     }
 
     fn draw(&mut self) -> u32 {
@@ -133,10 +146,16 @@ impl Recorded {
         prompts.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         let at_ms = |(at_s, _): &(f64, _)| (at_s * 1e3) as u64;
         let first_ms = at_ms(&prompts[0]);
-        let times_ns: Vec<Nanos> =
-            prompts.iter().map(|asked| (at_ms(asked) - first_ms) * MILLISECOND).collect();
+        let times_ns: Vec<Nanos> = prompts
+            .iter()
+            .map(|asked| (at_ms(asked) - first_ms) * MILLISECOND)
+            .collect();
         let prompts = prompts.into_iter().map(|(_, prompt)| prompt).collect();
-        Self { times_ns: times_ns.into_iter(), prompts, next: 0 }
+        Self {
+            times_ns: times_ns.into_iter(),
+            prompts,
+            next: 0,
+        }
     }
 }
 
@@ -144,7 +163,11 @@ impl TraceSource for Recorded {
     fn next(&mut self) -> Result<Option<TraceRecord>, String> {
         let prompt = Some(self.next);
         self.next += 1;
-        let record = |at_ns| TraceRecord { at_ns, prompt, ..TraceRecord::default() };
+        let record = |at_ns| TraceRecord {
+            at_ns,
+            prompt,
+            ..TraceRecord::default()
+        };
         Ok(self.times_ns.next().map(record))
     }
 
@@ -159,8 +182,16 @@ fn documents(mut dice: Schedule, length_s: f64, hot: f64) -> Vec<(f64, RecordedP
     while at_s < length_s {
         let is_hot = at_s > length_s / 2.0 && dice.random() < hot;
         let document = if is_hot { 0 } else { 12 * dice.below(150) };
-        let blocks = (document..document + 12).chain(new.by_ref().take(3)).collect();
-        prompts.push((at_s, RecordedPrompt { tokens: [7344, 400], blocks }));
+        let blocks = (document..document + 12)
+            .chain(new.by_ref().take(3))
+            .collect();
+        prompts.push((
+            at_s,
+            RecordedPrompt {
+                tokens: [7344, 400],
+                blocks,
+            },
+        ));
         at_s += dice.exponential(0.1);
     }
     prompts
@@ -190,9 +221,13 @@ fn conversations(mut dice: Schedule, length_s: f64) -> Vec<(f64, RecordedPrompt)
 
 /// The scenario of a file of cells, with settings like `duration='60s'`.
 fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Scenario {
-    let settings = settings.iter().flat_map(|list| list.as_array().expect("a list"));
+    let settings = settings
+        .iter()
+        .flat_map(|list| list.as_array().expect("a list"));
     let settings = settings.filter_map(|setting| setting.as_str()?.split_once('='));
-    let settings: Vec<_> = settings.map(|(key, value)| (key.into(), value.into())).collect();
+    let settings: Vec<_> = settings
+        .map(|(key, value)| (key.into(), value.into()))
+        .collect();
     let text = file["scenario"].as_str().expect("a text");
     Scenario::parse(text, &settings, &|_| Err(String::new())).expect("a scenario")
 }
@@ -200,20 +235,35 @@ fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Scenario {
 /// Means of metrics over the runs of a cell.
 fn found(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
     let scenario = scenario(&CELLS, &[&CELLS["cells"][cell]["lbsim"]]);
-    let slots = scenario.servers.iter().map(|of| f64::from(of.count * of.capacity) * of.speed);
+    let slots = scenario
+        .servers
+        .iter()
+        .map(|of| f64::from(of.count * of.capacity) * of.speed);
     let rate_per_s = load * slots.sum::<f64>() / 0.04;
     let run = |seed: u32| {
-        let scenario = Scenario { seed: seed.into(), ..scenario.clone() };
+        let scenario = Scenario {
+            seed: seed.into(),
+            ..scenario.clone()
+        };
         let schedule = Schedule::new(seed, rate_per_s, 40.0, scenario.duration_ns);
         if REAL.is_some() {
-            let (own, label) = ((&*CELLS, &CELLS["cells"][cell]), format!("{cell},{load},{seed}"));
+            let (own, label) = (
+                (&*CELLS, &CELLS["cells"][cell]),
+                format!("{cell},{load},{seed}"),
+            );
             return real::measure(own, &scenario, &schedule.all(), (&label, metrics));
         }
         let trace: Option<Box<dyn TraceSource>> = Some(Box::new(schedule));
-        let options = Options { trace, ..Options::default() };
+        let options = Options {
+            trace,
+            ..Options::default()
+        };
         let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
         let value = |name: &&str| (metric(name).expect(name).get)(&scenario, &result);
-        metrics.iter().map(|name| value(name).unwrap_or(0.0)).collect::<Vec<f64>>()
+        metrics
+            .iter()
+            .map(|name| value(name).unwrap_or(0.0))
+            .collect::<Vec<f64>>()
     };
     mean(SEEDS.into_par_iter().map(run).collect())
 }
@@ -241,7 +291,11 @@ fn recorded(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>)> {
         }
     }
     let with = |((cell, load), rows): ((String, String), _)| {
-        (format!("{cell} at {load}"), rows, found(&cell, load.parse().expect("a load"), metrics))
+        (
+            format!("{cell} at {load}"),
+            rows,
+            found(&cell, load.parse().expect("a load"), metrics),
+        )
     };
     cells.into_par_iter().map(with).collect()
 }
@@ -276,16 +330,20 @@ fn failures_are_those_of_real_proxies() {
         "latency_ms_mean",
     ];
     let mut wrong = Vec::new();
-    for (cell, rows, found) in
-        recorded(include_str!("../../data/calibration/failures.csv"), &metrics)
-    {
+    for (cell, rows, found) in recorded(
+        include_str!("../../data/calibration/failures.csv"),
+        &metrics,
+    ) {
         let found = metrics.into_iter().zip(found);
         // Not every real program tells all figures; lbsim must.
         let is_told = |found: f64| REAL.is_none() || !found.is_nan();
         for (name, found) in found.filter(|(name, found)| rows[0][*name] != "?" && is_told(*found))
         {
             let real = rows.iter().map(|row| row[name].parse().unwrap_or(0.0));
-            let (low, high) = (real.clone().fold(f64::MAX, f64::min), real.fold(0.0, f64::max));
+            let (low, high) = (
+                real.clone().fold(f64::MAX, f64::min),
+                real.fold(0.0, f64::max),
+            );
             if !(low * 0.99 - 1.0..=high * 1.01 + 1.0).contains(&found) {
                 wrong.push(format!("{cell}: {name} is {found}, really {low} to {high}"));
             }
@@ -297,10 +355,13 @@ fn failures_are_those_of_real_proxies() {
 /// Each was measured once, with the requests of seed 1. What `otherwise` says is not yet as in reality.
 #[test]
 fn accidents_are_those_of_real_proxies() {
-    let file: toml::Table =
-        include_str!("../../data/calibration/accidents.toml").parse().expect("TOML");
+    let file: toml::Table = include_str!("../../data/calibration/accidents.toml")
+        .parse()
+        .expect("TOML");
     let rows = include_str!("../../data/calibration/accidents.csv").as_bytes();
-    let rows = csv::Reader::from_reader(rows).into_deserialize().map(|row| row.expect("a row"));
+    let rows = csv::Reader::from_reader(rows)
+        .into_deserialize()
+        .map(|row| row.expect("a row"));
     let mut rows: Vec<(String, String, f64, String, String)> = rows.collect();
     rows.retain(|(cell, accident, _, otherwise, _)| {
         let name = format!("{cell} {accident}");
@@ -310,7 +371,10 @@ fn accidents_are_those_of_real_proxies() {
         let settings = [&file["accidents"][accident], &file["cells"][cell]["lbsim"]];
         let scenario = scenario(&file, &settings);
         let failed_percent = [2, 3].into_par_iter().map(|seed: u32| {
-            let scenario = Scenario { seed: seed.into(), ..scenario.clone() };
+            let scenario = Scenario {
+                seed: seed.into(),
+                ..scenario.clone()
+            };
             let schedule = Schedule::new(1, 240.0, 200.0, scenario.duration_ns);
             if REAL.is_some() {
                 let (own, label) = ((&file, &file["cells"][cell]), format!("{cell},{accident}"));
@@ -321,7 +385,10 @@ fn accidents_are_those_of_real_proxies() {
                     (&label, &["failed_percent"]),
                 )[0];
             }
-            let options = Options { trace: Some(Box::new(schedule)), ..Options::default() };
+            let options = Options {
+                trace: Some(Box::new(schedule)),
+                ..Options::default()
+            };
             let result =
                 simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
             100.0 * result.measured.failed_share()
@@ -338,19 +405,27 @@ fn accidents_are_those_of_real_proxies() {
 #[test]
 fn requests_are_those_of_the_real_runs() {
     let requests = Schedule::new(1, 250.0, 40.0, 30 * SECOND).all().into_iter();
-    let requests =
-        requests.map(|of| (of.at_ns / MICROSECOND, of.service_ns.map(|ns| ns / MICROSECOND)));
+    let requests = requests.map(|of| {
+        (
+            of.at_ns / MICROSECOND,
+            of.service_ns.map(|ns| ns / MICROSECOND),
+        )
+    });
     let requests: Vec<_> = requests.collect();
     assert_eq!(requests[..2], [(577, Some(75_206)), (6_349, Some(11_778))]);
-    assert_eq!((requests.len(), requests[7_435]), (7_436, (29_998_786, Some(3_896))));
+    assert_eq!(
+        (requests.len(), requests[7_435]),
+        (7_436, (29_998_786, Some(3_896)))
+    );
 }
 
 /// A real HAProxy before a real NGINX: the mean of some runs lies between the lowest and the highest real one, or beside them by what
 /// two requests are.
 #[test]
 fn chains_are_those_of_real_proxies() {
-    let file: toml::Table =
-        include_str!("../../data/calibration/chains.toml").parse().expect("TOML");
+    let file: toml::Table = include_str!("../../data/calibration/chains.toml")
+        .parse()
+        .expect("TOML");
     let metrics = ["failed_percent", "requests"];
     let mut cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
     cells.retain(|(name, cell)| REAL.is_none() || real::is_meant(name, cell));
@@ -358,7 +433,10 @@ fn chains_are_those_of_real_proxies() {
         let scenario = scenario(&file, &[&cell["lbsim"]]);
         let run = |run: u32| {
             if REAL.is_some() {
-                let scenario = Scenario { seed: run.into(), ..scenario.clone() };
+                let scenario = Scenario {
+                    seed: run.into(),
+                    ..scenario.clone()
+                };
                 return real::measure((&file, cell), &scenario, &[], (name, &metrics));
             }
             let run = simulate(&scenario, 0, run, Options::default(), &|_| {}).expect("no trace");
@@ -366,16 +444,28 @@ fn chains_are_those_of_real_proxies() {
                 .map(|count| count as f64 / run.measured.arrived as f64);
             vec![100.0 * (1.0 - ok), picks]
         };
-        mean((0..if REAL.is_some() { 4 } else { 10 }).into_par_iter().map(run).collect())
+        mean(
+            (0..if REAL.is_some() { 4 } else { 10 })
+                .into_par_iter()
+                .map(run)
+                .collect(),
+        )
     });
     // Four real runs vary more than ten simulated ones.
-    let slacks = if REAL.is_some() { [0.32, 0.05] } else { [0.16, 0.02] };
+    let slacks = if REAL.is_some() {
+        [0.32, 0.05]
+    } else {
+        [0.16, 0.02]
+    };
     let mut wrong = Vec::new();
     for ((name, cell), found) in cells.iter().zip(means.collect::<Vec<_>>()) {
         for ((metric, found), slack) in metrics.into_iter().zip(found).zip(slacks) {
             let bound = |end: usize| {
                 let bound = &cell[metric][end];
-                bound.as_float().or(bound.as_integer().map(|whole| whole as f64)).expect("a number")
+                bound
+                    .as_float()
+                    .or(bound.as_integer().map(|whole| whole as f64))
+                    .expect("a number")
             };
             if !(bound(0) - slack..=bound(1) + slack).contains(&found) {
                 wrong.push(format!(
@@ -392,18 +482,27 @@ fn chains_are_those_of_real_proxies() {
 /// Two real runs of a cell differ by about as much. Of requests that hang, a few more or less: it depends on when the next check comes.
 #[test]
 fn prompts_go_where_real_routers_send_them() {
-    let file: toml::Table =
-        include_str!("../../data/calibration/prompts.toml").parse().expect("TOML");
+    let file: toml::Table = include_str!("../../data/calibration/prompts.toml")
+        .parse()
+        .expect("TOML");
     let cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
     let wrong = cells.par_iter().flat_map_iter(|(name, cell)| {
         let mut scenario = scenario(&file, &[&cell["lbsim"]]);
         let prompts = cell["prompts"].as_array().expect("a list");
-        let [kind, seed, length_s] = &prompts[..] else { panic!("{name}: three values") };
+        let [kind, seed, length_s] = &prompts[..] else {
+            panic!("{name}: three values")
+        };
         let number = |value: &toml::Value| value.as_integer().expect("a whole number") as u32;
-        let prompts =
-            Recorded::new(kind.as_str().expect("a kind"), number(seed), number(length_s).into());
+        let prompts = Recorded::new(
+            kind.as_str().expect("a kind"),
+            number(seed),
+            number(length_s).into(),
+        );
         scenario.workload.tokens = Some(TokenCounts::mean_of(&prompts.prompts));
-        let options = Options { trace: Some(Box::new(prompts)), ..Options::default() };
+        let options = Options {
+            trace: Some(Box::new(prompts)),
+            ..Options::default()
+        };
         let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
         let wrong = |(metric_name, real): (&String, &toml::Value)| {
             let real = real.as_float().unwrap_or_else(|| number(real).into());
@@ -418,7 +517,12 @@ fn prompts_go_where_real_routers_send_them() {
             let is_right = (found - real).abs() <= slack;
             (!is_right).then(|| format!("{name}: {metric_name} is {found:.3}, really {real}"))
         };
-        cell["real"].as_table().expect("metrics").iter().filter_map(wrong).collect::<Vec<_>>()
+        cell["real"]
+            .as_table()
+            .expect("metrics")
+            .iter()
+            .filter_map(wrong)
+            .collect::<Vec<_>>()
     });
     let wrong: Vec<String> = wrong.collect();
     assert!(wrong.is_empty(), "{wrong:#?}");

@@ -24,13 +24,22 @@ fn a_rise_of_instructions_fails() {
     let check = |text: &str, argument: &str| {
         fs::write(&record, text).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_bench-harness"));
-        command.args(["instructions", "--against"]).arg(&record).args(argument.split_whitespace());
+        command
+            .args(["instructions", "--against"])
+            .arg(&record)
+            .args(argument.split_whitespace());
         let output = command.env("PATH", folder.path()).output().unwrap();
-        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+        )
     };
     let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join("instructions.csv");
     let committed = fs::read_to_string(committed).unwrap();
-    assert!(committed.contains(",true,") && committed.contains(",false,"), "both request loops");
+    assert!(
+        committed.contains(",true,") && committed.contains(",false,"),
+        "both request loops"
+    );
     assert_eq!(check(&committed, "").0, Some(77), "valgrind is missing");
 
     let valgrind = folder.path().join("valgrind");
@@ -38,7 +47,11 @@ fn a_rise_of_instructions_fails() {
     fs::set_permissions(&valgrind, Permissions::from_mode(0o755)).unwrap();
     assert_eq!(check(&committed, "--record").0, Some(0));
     let recorded = fs::read_to_string(&record).unwrap();
-    assert_eq!(recorded.matches(",500.0,").count(), committed.lines().count() - 1, "{recorded}");
+    assert_eq!(
+        recorded.matches(",500.0,").count(),
+        committed.lines().count() - 1,
+        "{recorded}"
+    );
     for (before, code, words) in [
         ("500.0", 0, "+0.00 %"),
         ("480.0", 0, "+4.17 %"),
@@ -47,8 +60,16 @@ fn a_rise_of_instructions_fails() {
         ("550.0", 0, "record it again"),
     ] {
         let (found, text) = check(&recorded.replacen("500.0", before, 1), "");
-        assert!(found == Some(code) && text.contains(words), "{before}: {found:?}\n{text}");
+        assert!(
+            found == Some(code) && text.contains(words),
+            "{before}: {found:?}\n{text}"
+        );
     }
-    let other = recorded.replace(",rustc ", ",other ").replacen("500.0", "440.0", 1);
-    assert!(check(&other, "").1.contains("+13.64 % (at most +15 %)\n"), "another compiler");
+    let other = recorded
+        .replace(",rustc ", ",other ")
+        .replacen("500.0", "440.0", 1);
+    assert!(
+        check(&other, "").1.contains("+13.64 % (at most +15 %)\n"),
+        "another compiler"
+    );
 }

@@ -17,8 +17,11 @@ use toml::{Table, Value};
 /// The proxy that takes the place of lbsim.
 pub static REAL: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("LBSIM_REAL").ok());
 
-static PROGRAMS: LazyLock<Table> =
-    LazyLock::new(|| include_str!("../../data/calibration/programs.toml").parse().expect("TOML"));
+static PROGRAMS: LazyLock<Table> = LazyLock::new(|| {
+    include_str!("../../data/calibration/programs.toml")
+        .parse()
+        .expect("TOML")
+});
 
 /// Where the second proxy of a chain listens.
 const BEHIND: &str = "127.77.254.1";
@@ -53,8 +56,13 @@ pub fn measure(
         scenario.nodes.count = 1;
     }
     let setup = Setup::new(&scenario.under(0), 0, 0);
-    let weights = scenario.servers.iter().flat_map(|own| (0..own.count).map(|_| own.weight));
-    let servers = weights.enumerate().map(|(i, weight)| (format!("<{i}>"), "<theirs>", weight));
+    let weights = scenario
+        .servers
+        .iter()
+        .flat_map(|own| (0..own.count).map(|_| own.weight));
+    let servers = weights
+        .enumerate()
+        .map(|(i, weight)| (format!("<{i}>"), "<theirs>", weight));
     let mut all = vec![program(file, cell, &servers.collect::<Vec<_>>())];
     if let Some(front) = cell.get("front") {
         all[0].1 = all[0].1.replace("<host>", BEHIND);
@@ -63,8 +71,11 @@ pub fn measure(
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/calibration");
     let path = own.get("path").map(|_| folder.join(text(own, "path")));
     let (path, fleet) = (path.as_deref(), &Fleet::default());
-    let programs =
-        all.iter().map(|(system, text)| Program { system, path, file: File { text, fleet } });
+    let programs = all.iter().map(|(system, text)| Program {
+        system,
+        path,
+        file: File { text, fleet },
+    });
     let proof = Proof {
         programs: &programs.collect::<Vec<_>>(),
         trials: vec![Trial::new(&scenario, 0, trace, Vec::new())],
@@ -74,13 +85,28 @@ pub fn measure(
     let run = lbsim_prove::run(&proof).expect(label).runs.remove(0);
     let found: Vec<f64> = metrics
         .iter()
-        .map(|name| if is_untrue(name) { f64::NAN } else { metric(name, &run, own, &setup) })
+        .map(|name| {
+            if is_untrue(name) {
+                f64::NAN
+            } else {
+                metric(name, &run, own, &setup)
+            }
+        })
         .collect();
-    let row = found.iter().map(|value| ((value * 1e3).round() / 1e3).to_string());
-    let versions = all.iter().map(|(system, _)| version(system, path).expect("a version"));
-    let [row, versions] =
-        [row.collect::<Vec<_>>().join(","), versions.collect::<Vec<_>>().join(" behind ")];
-    println!("{label},{row},{versions}  # requests came {:.1} ms late", run.late_ms());
+    let row = found
+        .iter()
+        .map(|value| ((value * 1e3).round() / 1e3).to_string());
+    let versions = all
+        .iter()
+        .map(|(system, _)| version(system, path).expect("a version"));
+    let [row, versions] = [
+        row.collect::<Vec<_>>().join(","),
+        versions.collect::<Vec<_>>().join(" behind "),
+    ];
+    println!(
+        "{label},{row},{versions}  # requests came {:.1} ms late",
+        run.late_ms()
+    );
     found
 }
 
@@ -93,7 +119,9 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
     let name = text(cell, "proxy");
     let own = &PROGRAMS[name];
     let each = servers.iter().map(|(ip, port, weight)| {
-        let each = text(own, "each").replace("<ip>", ip).replace("<number>", port);
+        let each = text(own, "each")
+            .replace("<ip>", ip)
+            .replace("<number>", port);
         each.replace("<weight>", &weight.to_string())
     });
     let each = each.collect::<Vec<_>>().join("\n");
@@ -105,7 +133,10 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
     let mut configuration = text(own, "configuration").to_owned();
     for (key, value) in [("servers", &*each)].into_iter().chain(said) {
         let mark = format!("<{key}>");
-        let line = configuration.lines().find(|line| line.contains(&mark)).unwrap_or_default();
+        let line = configuration
+            .lines()
+            .find(|line| line.contains(&mark))
+            .unwrap_or_default();
         let indent = format!("\n{}", &line[..line.len() - line.trim_start().len()]);
         configuration = configuration.replace(&mark, &value.replace('\n', &indent));
     }
@@ -117,9 +148,14 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
         run: "",
         copy,
     };
-    let mut system = System { copy, ..*system(name).unwrap_or(&grpc) };
+    let mut system = System {
+        copy,
+        ..*system(name).unwrap_or(&grpc)
+    };
     if own.get("run").is_some() {
-        let threads = cell.get("threads").map_or_else(|| "1".to_owned(), Value::to_string);
+        let threads = cell
+            .get("threads")
+            .map_or_else(|| "1".to_owned(), Value::to_string);
         system.run = text(own, "run").replace("<threads>", &threads).leak();
     }
     (system, configuration)
@@ -127,13 +163,18 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
 
 #[expect(clippy::unnecessary_wraps, reason = "other copies can fail")]
 fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
-    let mut text = file.text.replace("<host>", &places.balancer.ip().to_string());
+    let mut text = file
+        .text
+        .replace("<host>", &places.balancer.ip().to_string());
     text = text.replace("<port>", &places.balancer.port().to_string());
     for (i, server) in places.servers.iter().enumerate() {
         text = text.replace(&format!("<{i}>"), &server.ip().to_string());
         text = text.replace("<theirs>", &server.port().to_string());
     }
-    Ok(Copied { text, ..Copied::default() })
+    Ok(Copied {
+        text,
+        ..Copied::default()
+    })
 }
 
 /// As lbsim has it, or as the files of cells do.
@@ -151,15 +192,17 @@ fn metric(name: &str, run: &Run, program: &Value, setup: &Setup) -> f64 {
         "failed" => count(Outcome::Failed),
         "failed_percent" => 100.0 * run.failed(),
         "requests" => run.served as f64 / run.counts.arrived as f64,
-        "retried_total" => {
-            run.log.iter().filter_map(|(_, line)| retries(line)).sum::<usize>() as f64
-        }
-        "detection_ms_max" => {
-            ms(noticed_ns(run, program.get("out"), setup, |own| matches!(own, Change::Crash(_))))
-        }
-        "recovery_ms_max" => {
-            ms(noticed_ns(run, program.get("back"), setup, |own| own == Change::Recover))
-        }
+        "retried_total" => run
+            .log
+            .iter()
+            .filter_map(|(_, line)| retries(line))
+            .sum::<usize>() as f64,
+        "detection_ms_max" => ms(noticed_ns(run, program.get("out"), setup, |own| {
+            matches!(own, Change::Crash(_))
+        })),
+        "recovery_ms_max" => ms(noticed_ns(run, program.get("back"), setup, |own| {
+            own == Change::Recover
+        })),
         _ => panic!("{name} cannot be measured"),
     }
 }
@@ -181,11 +224,22 @@ fn noticed_ns(
     setup: &Setup,
     is_meant: fn(Change) -> bool,
 ) -> Nanos {
-    let words = words.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-    let lines = run.log.iter().filter(|(_, line)| words.clone().any(|word| line.contains(word)));
+    let words = words
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    let lines = run
+        .log
+        .iter()
+        .filter(|(_, line)| words.clone().any(|word| line.contains(word)));
     let told = lines.filter_map(|(at_ns, line)| {
         let (_, rest) = line.split_once("127.77.0.")?;
-        let number: u32 = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
+        let number: u32 = rest
+            .split(|c: char| !c.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()?;
         Some((number - 1, *at_ns))
     });
     let told: Vec<(u32, Nanos)> = told.collect();
@@ -193,7 +247,9 @@ fn noticed_ns(
     let changes = changes
         .flat_map(|own| (own.first..own.end).map(|id| (id, own.quantum * setup.ticks.quantum_ns)));
     let after = |(id, at_ns)| {
-        told.iter().filter(|own| own.0 == id).find_map(|own| own.1.checked_sub(at_ns))
+        told.iter()
+            .filter(|own| own.0 == id)
+            .find_map(|own| own.1.checked_sub(at_ns))
     };
     changes.filter_map(after).max().unwrap_or(0)
 }

@@ -13,7 +13,10 @@ type Row = BTreeMap<String, String>;
 
 fn command(out: &Path, arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench-harness"));
-    command.args(["scale", "--requests=1000", "--out"]).arg(out).args(arguments.split(' '));
+    command
+        .args(["scale", "--requests=1000", "--out"])
+        .arg(out)
+        .args(arguments.split(' '));
     command
 }
 
@@ -21,7 +24,11 @@ fn command(out: &Path, arguments: &str) -> Command {
 fn scale(out: &Path, arguments: &str) -> (i32, String, String) {
     let output = command(out, arguments).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+    (
+        output.status.code().unwrap(),
+        text(output.stdout),
+        text(output.stderr),
+    )
 }
 
 fn read_rows(directory: &Path) -> Vec<Row> {
@@ -36,10 +43,18 @@ fn read(file: &str) -> String {
 /// The names and polars types in the notebook's `COLUMNS`. The notebook loads no other column.
 fn notebook_columns() -> Vec<(String, String)> {
     let notebook = read("notebooks/scalability.py");
-    let lines = notebook.lines().skip_while(|line| *line != "COLUMNS = {").skip(1);
+    let lines = notebook
+        .lines()
+        .skip_while(|line| *line != "COLUMNS = {")
+        .skip(1);
     let column = |line: &str| {
-        let (name, kind) = line.split_once(": pl.").expect("a line like `\"name\": pl.Type,`");
-        (name.trim().trim_matches('"').to_owned(), kind.trim_end_matches(',').to_owned())
+        let (name, kind) = line
+            .split_once(": pl.")
+            .expect("a line like `\"name\": pl.Type,`");
+        (
+            name.trim().trim_matches('"').to_owned(),
+            kind.trim_end_matches(',').to_owned(),
+        )
     };
     lines.take_while(|line| *line != "}").map(column).collect()
 }
@@ -56,7 +71,9 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
     for row in &rows {
         assert_eq!((&*row["status"], &*row["repeats"]), ("ok", "2"));
         for (name, kind) in &columns {
-            let value = row.get(name).unwrap_or_else(|| panic!("scale.csv has no column {name}"));
+            let value = row
+                .get(name)
+                .unwrap_or_else(|| panic!("scale.csv has no column {name}"));
             let is_valid = match kind.as_str() {
                 _ if name == "peak_memory_mb" && !cfg!(target_os = "linux") => value.is_empty(),
                 "Int64" => value.parse::<i64>().is_ok_and(|number| number > 0),
@@ -64,16 +81,25 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
                 "String" => true,
                 _ => panic!("this test does not know the type {kind}"),
             };
-            assert!(is_valid, "{name} is `{value}`, but the notebook expects a positive {kind}");
+            assert!(
+                is_valid,
+                "{name} is `{value}`, but the notebook expects a positive {kind}"
+            );
         }
     }
 
     let recorded = read_rows(&Path::new(ROOT).join("data/scalability"));
-    assert!(recorded[0].keys().eq(rows[0].keys()), "record data/scalability again");
+    assert!(
+        recorded[0].keys().eq(rows[0].keys()),
+        "record data/scalability again"
+    );
     let documentation = read("data/README.md");
     let (_, section) = documentation.split_once("### `scale.csv`").unwrap();
     for name in rows[0].keys() {
-        assert!(section.contains(&format!("\n| `{name}` |")), "data/README.md lacks {name}");
+        assert!(
+            section.contains(&format!("\n| `{name}` |")),
+            "data/README.md lacks {name}"
+        );
     }
 }
 
@@ -81,21 +107,37 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
 fn scale_resumes_after_it_was_killed() {
     let out = tempfile::tempdir().unwrap();
     let endless = format!("{TINY_GRID} --repeats 1000000");
-    let mut process = command(out.path(), &endless).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(process.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let finished = lines.by_ref().filter(|line| line.ends_with("ns per request")).take(5).count();
+    let mut process = command(out.path(), &endless)
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(process.stderr.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    let finished = lines
+        .by_ref()
+        .filter(|line| line.ends_with("ns per request"))
+        .take(5)
+        .count();
     process.kill().unwrap();
     process.wait().unwrap();
     assert_eq!(finished, 5);
     assert!(!out.path().join("scale.csv").exists(), "a partial table");
 
     let (code, _, stderr) = scale(out.path(), &format!("{TINY_GRID} --repeats 1"));
-    assert!(code == 0 && stderr.contains("Resuming with 4 finished runs"), "{stderr}");
+    assert!(
+        code == 0 && stderr.contains("Resuming with 4 finished runs"),
+        "{stderr}"
+    );
     assert!(!stderr.contains("ns per request"), "{stderr}");
 
     let larger = format!("{TINY_GRID} --servers 30 --repeats 1");
     let (_, _, stderr) = scale(out.path(), &larger);
-    assert_eq!(stderr.matches("ns per request").count(), 2, "only the new cells: {stderr}");
+    assert_eq!(
+        stderr.matches("ns per request").count(),
+        2,
+        "only the new cells: {stderr}"
+    );
     assert_eq!(read_rows(out.path()).len(), 6);
 }
 
@@ -106,9 +148,15 @@ fn scale_reports_cells_that_do_not_fit_in_memory() {
     let (code, stdout, _) = scale(out.path(), grid);
     assert_eq!(code, 0);
     assert!(stdout.contains("Measured 1 of 2 cells"), "{stdout}");
-    assert!(stdout.contains("Not measured: 1000000 servers, 1 node, random"), "{stdout}");
+    assert!(
+        stdout.contains("Not measured: 1000000 servers, 1 node, random"),
+        "{stdout}"
+    );
     let rows = read_rows(out.path());
-    assert_eq!([&rows[0]["status"], &rows[1]["status"]], ["ok", "too_large"]);
+    assert_eq!(
+        [&rows[0]["status"], &rows[1]["status"]],
+        ["ok", "too_large"]
+    );
     assert!(rows[1]["note"].ends_with("the limit is 100 MB"), "{rows:?}");
 }
 
@@ -118,11 +166,17 @@ fn scale_rejects_a_bad_grid_before_it_measures() {
     let out = parent.path().join("out");
     for (arguments, message) in [
         ("--policies random,fastest", "unknown policy `fastest`"),
-        ("--servers 10,1 --policies two_choices", "cannot simulate 1 server, 1 node, two_choices"),
+        (
+            "--servers 10,1 --policies two_choices",
+            "cannot simulate 1 server, 1 node, two_choices",
+        ),
         ("--nodes 0", "invalid value '0'"),
     ] {
         let (code, _, stderr) = scale(&out, arguments);
-        assert!(code == 2 && stderr.contains(message), "{arguments}: {stderr}");
+        assert!(
+            code == 2 && stderr.contains(message),
+            "{arguments}: {stderr}"
+        );
         assert!(!out.exists(), "{arguments}");
     }
 }

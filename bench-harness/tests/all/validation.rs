@@ -10,34 +10,87 @@ use bench_harness::validate::rule::Verdict;
 use bench_harness::validate::table::{Case, cases};
 
 fn case(name: &str) -> Case {
-    cases(false, Some(name)).into_iter().find(|case| case.name == name).expect(name)
+    cases(false, Some(name))
+        .into_iter()
+        .find(|case| case.name == name)
+        .expect(name)
 }
 
 static NO_STOP: AtomicBool = AtomicBool::new(false);
-static SETTINGS: RunSettings<'_> =
-    RunSettings { seed: 1, events_max: 4e6, stop: &NO_STOP, measured_by: "test" };
+static SETTINGS: RunSettings<'_> = RunSettings {
+    seed: 1,
+    events_max: 4e6,
+    stop: &NO_STOP,
+    measured_by: "test",
+};
 
 #[test]
 fn small_errors_are_found() {
     let one_error_in_10_000 = "capacity_gate = false\n[[faults]]\nat = \"0s\"\nfail_fast = { servers = \"0..1\", share = 0.0001 }";
     let (interval, fresher) = ("interval = \"10000000ns\"", "interval = \"5000000ns\"");
     let errors = [
-        ("erlb-c4-a4@exponential", "mean = \"10ms\"", "mean = \"10.1ms\"", "mean_sojourn"),
-        ("mmc-c1-r0.5", "capacity_gate = false", one_error_in_10_000, "answered"),
-        ("mmc-c1-r0.5", "[[servers]]", "[[servers]]\ndiscipline = \"lifo\"", "sojourn_p99"),
-        ("stale-d2-T1-l0.7@at_once", interval, fresher, "mean_sojourn"),
-        ("small-jsq2-without-n3-l0.5", "replacement = false", "replacement = true", "mean_queue"),
-        ("hb-To1.5-p0.2@watched", "loss = 0.2", "loss = 0.18", "false_suspicions_per_s"),
-        ("hunt-n4-c2-a5-s1", "ties = \"id\"", "ties = \"random\"", "mean_active"),
+        (
+            "erlb-c4-a4@exponential",
+            "mean = \"10ms\"",
+            "mean = \"10.1ms\"",
+            "mean_sojourn",
+        ),
+        (
+            "mmc-c1-r0.5",
+            "capacity_gate = false",
+            one_error_in_10_000,
+            "answered",
+        ),
+        (
+            "mmc-c1-r0.5",
+            "[[servers]]",
+            "[[servers]]\ndiscipline = \"lifo\"",
+            "sojourn_p99",
+        ),
+        (
+            "stale-d2-T1-l0.7@at_once",
+            interval,
+            fresher,
+            "mean_sojourn",
+        ),
+        (
+            "small-jsq2-without-n3-l0.5",
+            "replacement = false",
+            "replacement = true",
+            "mean_queue",
+        ),
+        (
+            "hb-To1.5-p0.2@watched",
+            "loss = 0.2",
+            "loss = 0.18",
+            "false_suspicions_per_s",
+        ),
+        (
+            "hunt-n4-c2-a5-s1",
+            "ties = \"id\"",
+            "ties = \"random\"",
+            "mean_active",
+        ),
     ];
-    let count = if std::env::var_os("LBSIM_CAMPAIGN").is_some() { errors.len() } else { 1 };
+    let count = if std::env::var_os("LBSIM_CAMPAIGN").is_some() {
+        errors.len()
+    } else {
+        1
+    };
     for (name, from, to, metric) in errors.into_iter().take(count) {
         let mut case = case(name);
         let body = &mut case.experiment.body;
         assert!(body.contains(from), "no `{from}` in {body}");
         *body = body.replace(from, to);
         let measured = SETTINGS.first_measurement(&case).expect("no stop");
-        let found = measured.iter().find(|comparison| comparison.metric == metric).expect(metric);
-        assert_ne!(found.verdict, Verdict::Pass, "{name} with `{to}`: {found:?}");
+        let found = measured
+            .iter()
+            .find(|comparison| comparison.metric == metric)
+            .expect(metric);
+        assert_ne!(
+            found.verdict,
+            Verdict::Pass,
+            "{name} with `{to}`: {found:?}"
+        );
     }
 }

@@ -20,7 +20,9 @@ fn queue(seed: u64, warmup_auto: bool) -> Scenario {
     let mut scenario = fleet::scenario(SERVERS, 1, "random", 1_500);
     (scenario.seed, scenario.warmup_ns, scenario.warmup_auto) = (seed, 0, warmup_auto);
     scenario.servers[0].capacity = 1;
-    scenario.servers[0].service = ServiceDistribution::Exponential { mean_ns: SERVICE_NS };
+    scenario.servers[0].service = ServiceDistribution::Exponential {
+        mean_ns: SERVICE_NS,
+    };
     let rate = f64::from(SERVERS) * LOAD * SECOND as f64 / SERVICE_NS;
     scenario.workload.arrivals = Arrivals::Poisson { rate };
     scenario.duration_ns = 6 * SECOND;
@@ -39,14 +41,28 @@ fn error(scenario: &Scenario) -> f64 {
 
 #[test]
 fn a_warm_up_reduces_the_bias_of_the_empty_start() {
-    let errors =
-        |auto: bool| (0..SEEDS).map(|seed| error(&queue(seed, auto))).collect::<Vec<f64>>();
+    let errors = |auto: bool| {
+        (0..SEEDS)
+            .map(|seed| error(&queue(seed, auto)))
+            .collect::<Vec<f64>>()
+    };
     let (without, with) = (errors(false), errors(true));
     let [none, found] = [&without, &with].map(|errors| mean_interval(errors, 0.99).expect("some"));
     // The same seeds, so the difference is known better than either.
-    let gain = paired_difference(&with, &without, 0.99).expect("pairs").interval;
+    let gain = paired_difference(&with, &without, 0.99)
+        .expect("pairs")
+        .interval;
     println!("bias without a warm-up {none:?}, with the one found {found:?}, difference {gain:?}");
-    assert!(none.high().expect("known") < 0.0, "the control is not biased: {none:?}");
-    assert!(gain.low().expect("known") > 0.0, "{found:?} is no better than {none:?}");
-    assert!(found.mean.abs() < 0.6 * none.mean.abs(), "{found:?} against {none:?}");
+    assert!(
+        none.high().expect("known") < 0.0,
+        "the control is not biased: {none:?}"
+    );
+    assert!(
+        gain.low().expect("known") > 0.0,
+        "{found:?} is no better than {none:?}"
+    );
+    assert!(
+        found.mean.abs() < 0.6 * none.mean.abs(),
+        "{found:?} against {none:?}"
+    );
 }

@@ -1,17 +1,21 @@
 //! What lbsim answers: which policy is best, what breaks a fleet and what helps, reports, and the page. It needs no terminal, so that
 //! browsers and other programs can have it too.
 
-#![warn(clippy::print_stderr, clippy::print_stdout, reason = "the caller prints")]
+#![warn(
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "the caller prints"
+)]
 
-pub mod output; // numbers, metrics and errors
-pub mod scenario; // finds and reads a scenario
-pub mod comparison; // which policy is best
-pub mod questions; // about a new fleet
 pub mod answer; // results in sentences
+pub mod comparison; // which policy is best
 pub mod drill; // what breaks a fleet, and what helps
+pub mod output; // numbers, metrics and errors
 pub mod page; // documents for the browser
+pub mod questions; // about a new fleet
 pub mod report; // results as a page
-pub mod requests; // what the page asks
+pub mod requests;
+pub mod scenario; // finds and reads a scenario // what the page asks
 
 use std::sync::OnceLock;
 
@@ -34,5 +38,9 @@ pub fn traces() -> Traces {
 /// All policies of this program, with their defaults; presets are not among them.
 pub fn policies() -> impl Iterator<Item = PolicyConfig> {
     let custom = custom_policies().iter().cloned().map(PolicyConfig::Custom);
-    custom.chain(POLICIES.iter().filter_map(|(name, _)| PolicyConfig::named(name)))
+    custom.chain(
+        POLICIES
+            .iter()
+            .filter_map(|(name, _)| PolicyConfig::named(name)),
+    )
 }

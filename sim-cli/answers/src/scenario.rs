@@ -24,13 +24,16 @@ pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, String> {
         return Ok(named);
     }
     let name = named.to_str().unwrap_or_default();
-    folders.iter().find_map(|folder| files::sample(folder, name)).ok_or_else(|| {
-        let samples = folders.iter().flat_map(|folder| files::samples(folder));
-        let names: Vec<&str> = samples.map(|sample| sample.name).collect();
-        let meant = nearest(name, &names).map(|meant| format!(": did you mean {meant}?"));
-        let meant = meant.unwrap_or_else(|| ", see `lbsim list samples`".to_owned());
-        format!("there is no such file, nor a sample of that name{meant}")
-    })
+    folders
+        .iter()
+        .find_map(|folder| files::sample(folder, name))
+        .ok_or_else(|| {
+            let samples = folders.iter().flat_map(|folder| files::samples(folder));
+            let names: Vec<&str> = samples.map(|sample| sample.name).collect();
+            let meant = nearest(name, &names).map(|meant| format!(": did you mean {meant}?"));
+            let meant = meant.unwrap_or_else(|| ", see `lbsim list samples`".to_owned());
+            format!("there is no such file, nor a sample of that name{meant}")
+        })
 }
 
 pub fn parse_override(text: &str) -> Result<(String, String), String> {
@@ -45,7 +48,11 @@ pub fn parse_override(text: &str) -> Result<(String, String), String> {
 /// The text of a scenario or sweep file; `-` is standard input.
 pub fn read(file: &Path) -> Result<String, String> {
     let is_stdin = file == Path::new("-");
-    let text = if is_stdin { io::read_to_string(io::stdin()) } else { files::read(file) };
+    let text = if is_stdin {
+        io::read_to_string(io::stdin())
+    } else {
+        files::read(file)
+    };
     text.map_err(|error| cannot_read(file, &error))
 }
 
@@ -79,7 +86,15 @@ pub fn parse(
         shortage.or_else(|| check(scenario))
     };
     let (metrics, check, custom) = (Some(&metrics[..]), Some(&fits as _), custom_policies());
-    Source { text, overrides, read, metrics, check, custom }.parse()
+    Source {
+        text,
+        overrides,
+        read,
+        metrics,
+        check,
+        custom,
+    }
+    .parse()
 }
 
 /// The scenario of `file` with the rate of its trace, and mean lengths of prompts: so the load and the

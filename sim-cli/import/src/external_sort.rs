@@ -29,7 +29,11 @@ pub struct ExternalSorter<T> {
 impl<T: Copy + Ord + Serialize + DeserializeOwned> ExternalSorter<T> {
     pub fn push(&mut self, row: T) -> Result<(), String> {
         self.rows.push(row);
-        if self.rows.len() < ROWS_MAX { Ok(()) } else { self.write_part().map_err(failed) }
+        if self.rows.len() < ROWS_MAX {
+            Ok(())
+        } else {
+            self.write_part().map_err(failed)
+        }
     }
 
     fn write_part(&mut self) -> io::Result<()> {
@@ -62,7 +66,9 @@ impl<T: Copy + Ord + Serialize + DeserializeOwned> ExternalSorter<T> {
                 let row = parts[number].next().transpose().map_err(failed)?;
                 next.extend(row.map(|row| Reverse((row, number))));
             }
-            let Some(Reverse((row, number))) = next.pop() else { return Ok(()) };
+            let Some(Reverse((row, number))) = next.pop() else {
+                return Ok(());
+            };
             each(row)?;
             behind.push(number);
         }
@@ -71,5 +77,8 @@ impl<T: Copy + Ord + Serialize + DeserializeOwned> ExternalSorter<T> {
 
 fn failed(error: io::Error) -> String {
     let folder = std::env::temp_dir();
-    format!("a temporary file in {} failed: {error}; TMPDIR names another folder", folder.display())
+    format!(
+        "a temporary file in {} failed: {error}; TMPDIR names another folder",
+        folder.display()
+    )
 }

@@ -49,7 +49,11 @@ impl Known {
     /// For a changed configuration of the fleet `old`. Its servers stay what they are: fewer of them are busier.
     #[must_use]
     pub fn after(self, old: &Imported) -> Self {
-        Self { slots: old.slots().map(Slots::Number).or(self.slots), fitted: old.fitted, ..self }
+        Self {
+            slots: old.slots().map(Slots::Number).or(self.slots),
+            fitted: old.fitted,
+            ..self
+        }
     }
 }
 
@@ -75,11 +79,18 @@ struct Manifests {
 impl Manifests {
     fn add(&mut self, name: String, text: &str) {
         self.files.push((name, self.text.lines().count()));
-        self.text.extend([text.trim_start_matches('\u{feff}'), "\n---\n"]);
+        self.text
+            .extend([text.trim_start_matches('\u{feff}'), "\n---\n"]);
     }
 
     fn configuration(&self) -> Option<Result<Configuration, String>> {
-        let name = listed(&self.files.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>());
+        let name = listed(
+            &self
+                .files
+                .iter()
+                .map(|(name, _)| name.clone())
+                .collect::<Vec<_>>(),
+        );
         Some(match proxy::read(&self.text)? {
             Ok(fleets) => Ok(Configuration::new(name, fleets, &self.text)),
             Err(problem) => Err(format!("{name}: {problem}")),
@@ -92,13 +103,17 @@ impl Manifests {
         let first = parts.next().unwrap_or_default().to_owned();
         let located = |part: &str| {
             let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
-            let line: usize =
-                part.strip_suffix(rest)?.parse().ok().filter(|_| self.files.len() > 1)?;
+            let line: usize = part
+                .strip_suffix(rest)?
+                .parse()
+                .ok()
+                .filter(|_| self.files.len() > 1)?;
             let (name, before) = self.files.iter().rfind(|(_, before)| *before < line)?;
             Some(format!("{name}:{}{rest}", line - before))
         };
-        parts
-            .fold(first, |all, part| all + &located(part).unwrap_or_else(|| format!("line {part}")))
+        parts.fold(first, |all, part| {
+            all + &located(part).unwrap_or_else(|| format!("line {part}"))
+        })
     }
 }
 
@@ -114,9 +129,15 @@ impl Files {
         let wrong = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
         let mut start = Vec::new();
         let mut bytes = decompressed(bytes).map_err(|error| wrong(&error))?;
-        let read = (&mut bytes).take(CONFIGURATION_MAX + 1).read_to_end(&mut start);
+        let read = (&mut bytes)
+            .take(CONFIGURATION_MAX + 1)
+            .read_to_end(&mut start);
         let is_short = read.map_err(|error| wrong(&error))? as u64 <= CONFIGURATION_MAX;
-        let text = if is_short { text(&start) } else { Cow::default() };
+        let text = if is_short {
+            text(&start)
+        } else {
+            Cow::default()
+        };
         let text = &*text;
         if proxy::is_manifest(text) {
             self.texts.push((name.clone(), text.to_owned()));
@@ -126,7 +147,8 @@ impl Files {
         if let Some(found) = proxy::read(text) {
             let found = found.map_err(|problem| wrong(&problem))?;
             self.texts.push((name.clone(), text.to_owned()));
-            self.configurations.push(Configuration::new(name, found, text));
+            self.configurations
+                .push(Configuration::new(name, found, text));
             return Ok(());
         }
         let mut metrics = self.metrics.take().unwrap_or_default();
@@ -153,14 +175,29 @@ impl Files {
         known: &Known,
         save_trace: Option<&mut SaveTrace<'_>>,
     ) -> Result<Imported, String> {
-        let Self { mut configurations, manifests, metrics, logs, .. } = self;
+        let Self {
+            mut configurations,
+            manifests,
+            metrics,
+            logs,
+            ..
+        } = self;
         configurations.extend(
-            manifests.configuration().transpose().map_err(|problem| manifests.located(&problem))?,
+            manifests
+                .configuration()
+                .transpose()
+                .map_err(|problem| manifests.located(&problem))?,
         );
         let configuration = Configuration::joined(configurations)?;
-        let fleets = configuration.as_ref().map_or(&[][..], |found| &found.fleets);
-        if let (Some(name), Some(Configuration { name: file, fleets, .. })) =
-            (&known.backend, &configuration)
+        let fleets = configuration
+            .as_ref()
+            .map_or(&[][..], |found| &found.fleets);
+        if let (
+            Some(name),
+            Some(Configuration {
+                name: file, fleets, ..
+            }),
+        ) = (&known.backend, &configuration)
             && fleets.iter().all(|fleet| fleet.name != *name)
         {
             let names: Vec<String> = fleets.iter().map(|fleet| fleet.name.clone()).collect();
@@ -173,10 +210,14 @@ impl Files {
             (false, None, Some(Slots::Busy(_))) => return Err(LACKS_RATE.to_owned()),
             _ => {}
         }
-        let logs = has_logs.then(|| Logs::read(logs, known, fleets)).transpose()?;
+        let logs = has_logs
+            .then(|| Logs::read(logs, known, fleets))
+            .transpose()?;
         let mut in_front = None;
         let mut imported = match &configuration {
-            Some(Configuration { name: file, fleets, .. }) => {
+            Some(Configuration {
+                name: file, fleets, ..
+            }) => {
                 let of_logs = logs.as_ref().map(|logs| &*logs.backend);
                 let of_metrics = metrics.as_ref().map(|metrics| &*metrics.fleet);
                 let name = known.backend.as_deref().or(of_logs).or(of_metrics);
@@ -184,7 +225,10 @@ impl Files {
                 in_front = proxy::in_front(fleets, name).map_err(wrong)?;
                 let mut imported = proxy::imported(fleets, name).map_err(wrong)?;
                 for Imported { found, open, .. } in in_front.iter_mut().chain([&mut imported]) {
-                    found.iter_mut().chain(open).for_each(|line| *line = manifests.located(line));
+                    found
+                        .iter_mut()
+                        .chain(open)
+                        .for_each(|line| *line = manifests.located(line));
                 }
                 imported
             }
@@ -207,7 +251,9 @@ impl Files {
         }
         if let Some(logs) = logs {
             let mut fleet = logs.fleet(imported.slots().map(Slots::Number).or(known.slots))?;
-            let trace = save_trace.map(|save| save(&mut fleet.requests)).transpose()?;
+            let trace = save_trace
+                .map(|save| save(&mut fleet.requests))
+                .transpose()?;
             imported.add_logs(fleet.imported(trace.as_deref()));
         }
         if let Some(in_front) = in_front {

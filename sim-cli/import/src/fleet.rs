@@ -61,16 +61,27 @@ fn figures(times: &LatencyTable) -> String {
 
 impl Requests {
     pub fn of(name: String) -> Self {
-        Self { name, ..Self::default() }
+        Self {
+            name,
+            ..Self::default()
+        }
     }
 
     /// Adds a request, in about the order of arrival.
     pub fn add(&mut self, request: &Work) -> Result<(), String> {
-        let Visit { arrived_ns, took_ns, key, is_good, .. } = request.visit;
+        let Visit {
+            arrived_ns,
+            took_ns,
+            key,
+            is_good,
+            ..
+        } = request.visit;
         if self.count == 0 {
             (self.first_ns, self.last_ns) = (arrived_ns, arrived_ns);
         }
-        self.pause = self.pause.max((arrived_ns.saturating_sub(self.last_ns), self.last_ns));
+        self.pause = self
+            .pause
+            .max((arrived_ns.saturating_sub(self.last_ns), self.last_ns));
         self.first_ns = self.first_ns.min(arrived_ns);
         self.last_ns = self.last_ns.max(arrived_ns);
         self.count += 1;
@@ -107,8 +118,14 @@ impl Requests {
     pub fn file_name(&mut self) -> Result<String, String> {
         let mut digest = 0;
         self.rows.each(|(arrived_ns, work, key)| {
-            let parts = [arrived_ns.cast_unsigned(), work.unwrap_or(0), key.cast_unsigned()];
-            digest = parts.into_iter().fold(digest, |digest, part| mix(digest ^ part));
+            let parts = [
+                arrived_ns.cast_unsigned(),
+                work.unwrap_or(0),
+                key.cast_unsigned(),
+            ];
+            digest = parts
+                .into_iter()
+                .fold(digest, |digest, part| mix(digest ^ part));
             Ok(())
         })?;
         Ok(format!("{}-{:08x}.requests.csv", self.name, digest >> 32))
@@ -130,19 +147,35 @@ impl Requests {
 
 impl Fleet {
     fn settings(&self, trace: Option<&str>) -> Table {
-        let Self { logs, requests, servers, found: Found { model, .. }, speed } = self;
+        let Self {
+            logs,
+            requests,
+            servers,
+            found: Found { model, .. },
+            speed,
+        } = self;
         let (mean_ns, cv) = requests.work().unwrap_or((10e6, 1.0));
         let logged_ns = requests.span_ns().max(1);
-        let span_ns = if trace.is_some() { logged_ns } else { DURATION_WITHOUT_TRACE_NS };
+        let span_ns = if trace.is_some() {
+            logged_ns
+        } else {
+            DURATION_WITHOUT_TRACE_NS
+        };
         let arrivals = if let Some(file) = trace {
             let p99_ns = requests.work().and(requests.answered.quantile_ns(0.99));
             let service = p99_ns.map_or_else(String::new, |p99_ns| {
                 let p99_us = (p99_ns as f64 / 1e3).round();
                 format!(", service = \"service_us\", measured_p99 = \"{p99_us}us\"")
             });
-            format!("trace = {{ file = {}, key = \"key\"{service} }}", toml::Value::from(file))
+            format!(
+                "trace = {{ file = {}, key = \"key\"{service} }}",
+                toml::Value::from(file)
+            )
         } else {
-            format!("poisson.rate = \"{:.4}/s\"", requests.count as f64 / seconds(logged_ns))
+            format!(
+                "poisson.rate = \"{:.4}/s\"",
+                requests.count as f64 / seconds(logged_ns)
+            )
         };
         let text = format!(
             "name = \"{}\"\nduration = \"{}ms\"\nwarmup = \"0s\"\nreplications = 1\npolicy = \"{}\"\n\
@@ -152,21 +185,39 @@ impl Fleet {
              service.lognormal = {{ mean = \"{:.0}us\", cv = {:.3} }}\n",
             requests.name,
             span_ns.div_ceil(1_000_000) + 1,
-            if logs.system.is_empty() { "round_robin" } else { logs.system },
+            if logs.system.is_empty() {
+                "round_robin"
+            } else {
+                logs.system
+            },
             logs.balancers(),
             NETWORK_NS / 1_000,
             model.slots,
-            if is_usual(*speed) { String::new() } else { format!("speed = {speed:?}\n") },
-            if model.is_shared { "processor_sharing" } else { "fifo" },
+            if is_usual(*speed) {
+                String::new()
+            } else {
+                format!("speed = {speed:?}\n")
+            },
+            if model.is_shared {
+                "processor_sharing"
+            } else {
+                "fifo"
+            },
             (mean_ns / 1e3).max(1.0),
             cv.clamp(0.01, 100.0),
         );
         let mut settings: Table = text.parse().expect("this is TOML");
         // The usual quantum is the way to the server.
         let mut quanta = (0..).map(|power| NETWORK_NS.cast_unsigned() * 10_u64.pow(power));
-        let quantum_ns = quanta.find(|ns| span_ns / ns <= QUANTA_MAX).unwrap_or(span_ns);
+        let quantum_ns = quanta
+            .find(|ns| span_ns / ns <= QUANTA_MAX)
+            .unwrap_or(span_ns);
         if quantum_ns > NETWORK_NS.cast_unsigned() {
-            set(&mut settings, "engine.quantum", &format!("\"{}\"", format_duration(quantum_ns)));
+            set(
+                &mut settings,
+                "engine.quantum",
+                &format!("\"{}\"", format_duration(quantum_ns)),
+            );
         }
         settings
     }
@@ -175,7 +226,15 @@ impl Fleet {
     /// and otherwise has Poisson arrivals at their mean rate.
     pub fn imported(self, trace: Option<&str>) -> Imported {
         let settings = self.settings(trace);
-        let Self { logs, requests, servers, found: Found { model, is_known, .. }, speed } = self;
+        let Self {
+            logs,
+            requests,
+            servers,
+            found: Found {
+                model, is_known, ..
+            },
+            speed,
+        } = self;
         let (mut found, mut open, slots) = (logs.found, logs.open, model.slots);
         let mut guessed = Vec::new();
         let (span_ns, count) = (requests.span_ns().max(1), requests.count);
@@ -214,7 +273,10 @@ impl Fleet {
                     ""
                 };
                 let busy = percent(each / f64::from(slots) / speed);
-                format!("with {}{shared}, busy {busy} of the time", counted(slots.into(), "slot"))
+                format!(
+                    "with {}{shared}, busy {busy} of the time",
+                    counted(slots.into(), "slot")
+                )
             } else {
                 format!("with {each:.2} requests inside on the mean and {slots} at most")
             };
@@ -239,7 +301,11 @@ impl Fleet {
         }
         if requests.inside().is_some() && !is_known {
             let help = "; or log exact times, such as $msec: they tell who waited";
-            let help = if logs.resolution_ns >= SECOND { help } else { "" };
+            let help = if logs.resolution_ns >= SECOND {
+                help
+            } else {
+                ""
+            };
             guessed.push((CAPACITY, HOW_BUSY.to_owned() + help));
         }
         if let Some(ratio) = self.found.self_check {
@@ -249,10 +315,15 @@ impl Fleet {
             if self.found.fits() {
                 found.push(format!("self-check: {check}"));
             } else {
-                let help = self.found.likely_slots.map_or("is it right?".to_owned(), |slots| {
-                    format!("the logs look like {slots}: --slots {slots}")
-                });
-                open.push(format!("servers.0.capacity = {slots}: {check}, instead of 1; {help}"));
+                let help = self
+                    .found
+                    .likely_slots
+                    .map_or("is it right?".to_owned(), |slots| {
+                        format!("the logs look like {slots}: --slots {slots}")
+                    });
+                open.push(format!(
+                    "servers.0.capacity = {slots}: {check}, instead of 1; {help}"
+                ));
             }
         }
         if !logs.has_servers {
@@ -262,8 +333,16 @@ impl Fleet {
         }
         guessed.push(("policy", HOW_SELECTED.to_owned()));
         if count < FEW {
-            open.push(format!("{count} requests are few: their p99 is that of the slowest ones"));
+            open.push(format!(
+                "{count} requests are few: their p99 is that of the slowest ones"
+            ));
         }
-        Imported { settings, found, open, guessed, fitted: None }
+        Imported {
+            settings,
+            found,
+            open,
+            guessed,
+            fitted: None,
+        }
     }
 }

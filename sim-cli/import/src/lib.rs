@@ -2,15 +2,15 @@
 //!
 //! Files come as readers, so all of this works where there are no files. Start with [`Files`] or [`trace::Traces`].
 
-pub mod trace; // recorded requests
+mod external_sort; // more requests than memory holds
 mod files; // all files of a fleet together
+mod fleet;
 mod load; // what people know of it
+mod logs; // requests out of logs
 mod metrics; // figures of many requests
 pub mod proxy; // configurations of load balancers
-mod logs; // requests out of logs
-mod external_sort; // more requests than memory holds
-mod work; // slots of servers, and work out of response times
-mod fleet; // a scenario of what the logs show
+pub mod trace; // recorded requests
+mod work; // slots of servers, and work out of response times // a scenario of what the logs show
 
 pub use files::{Files, Input, Known};
 pub use fleet::{REQUESTS_HEADER, Requests};
@@ -92,7 +92,11 @@ pub struct Imported {
 }
 
 fn servers(settings: &Table) -> i64 {
-    let groups = settings.get("servers").and_then(Value::as_array).into_iter().flatten();
+    let groups = settings
+        .get("servers")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
     groups.filter_map(Value::as_table).map(servers_of).sum()
 }
 
@@ -110,9 +114,16 @@ const fn is_of_name(c: char) -> bool {
 
 /// A name for a scenario or a file.
 pub fn usable_name(text: &str) -> String {
-    let name = text.chars().take(100).map(|c| if is_of_name(c) { c } else { '-' });
+    let name = text
+        .chars()
+        .take(100)
+        .map(|c| if is_of_name(c) { c } else { '-' });
     let name: String = name.skip_while(|c| *c == '.').collect();
-    if name.is_empty() { "fleet".to_owned() } else { name }
+    if name.is_empty() {
+        "fleet".to_owned()
+    } else {
+        name
+    }
 }
 
 fn groups(settings: &mut Table) -> impl Iterator<Item = &mut Table> {
@@ -127,8 +138,15 @@ impl Imported {
 
     /// Slots of the first servers, if they are known.
     pub fn slots(&self) -> Option<u32> {
-        let capacity = self.settings.get("servers")?.get(0)?.get("capacity")?.as_integer()?;
-        u32::try_from(capacity).ok().filter(|_| !self.is_guess(CAPACITY))
+        let capacity = self
+            .settings
+            .get("servers")?
+            .get(0)?
+            .get("capacity")?
+            .as_integer()?;
+        u32::try_from(capacity)
+            .ok()
+            .filter(|_| !self.is_guess(CAPACITY))
     }
 
     pub fn set_slots(&mut self, slots: u32) {
@@ -160,12 +178,20 @@ impl Imported {
                 ));
             }
         }
-        let mut measured = groups(&mut logs.settings).next().cloned().unwrap_or_default();
-        for key in ["count", "backlog"].into_iter().chain(has_slots.then_some("capacity")) {
+        let mut measured = groups(&mut logs.settings)
+            .next()
+            .cloned()
+            .unwrap_or_default();
+        for key in ["count", "backlog"]
+            .into_iter()
+            .chain(has_slots.then_some("capacity"))
+        {
             measured.remove(key);
         }
-        let mut known: Vec<String> =
-            measured.keys().map(|key| format!("servers.N.{key}")).collect();
+        let mut known: Vec<String> = measured
+            .keys()
+            .map(|key| format!("servers.N.{key}"))
+            .collect();
         // Recorded requests have keys of their own.
         for (key, replaced) in [("arrivals", "arrivals"), ("arrivals.trace", "keys")] {
             if at(&logs.settings, &format!("workload.{key}")).is_some() {
@@ -174,10 +200,12 @@ impl Imported {
             }
         }
         let is_known = |key: &str| known.iter().any(|known| key.starts_with(known));
-        self.open.retain(|line| known.iter().all(|key| !line.contains(key)));
+        self.open
+            .retain(|line| known.iter().all(|key| !line.contains(key)));
         self.guessed.retain(|(key, _)| !is_known(key));
         // The configuration says these.
-        logs.guessed.retain(|(key, _)| !["policy", COUNT].contains(key));
+        logs.guessed
+            .retain(|(key, _)| !["policy", COUNT].contains(key));
         self.open.append(&mut logs.open);
         self.guessed.append(&mut logs.guessed);
         for group in groups(&mut self.settings) {
@@ -188,9 +216,11 @@ impl Imported {
         if nodes.is_none() && logged > Some(1) {
             self.guessed.retain(|(key, _)| *key != NODES);
         }
-        logs.settings.retain(|key, _| !matches!(key, "name" | "policy" | "servers"));
+        logs.settings
+            .retain(|key, _| !matches!(key, "name" | "policy" | "servers"));
         lay(&mut self.settings, logs.settings);
-        self.settings.extend(nodes.map(|nodes| ("nodes".to_owned(), nodes)));
+        self.settings
+            .extend(nodes.map(|nodes| ("nodes".to_owned(), nodes)));
     }
 
     /// The settings, with `[[guessed]]`.
@@ -201,14 +231,24 @@ impl Imported {
         }
         let rows = self.guessed.iter().flat_map(|(key, ask)| {
             let key = self.key(key);
-            let groups = key.split_once(".N.").and_then(|(groups, _)| at(&settings, groups));
+            let groups = key
+                .split_once(".N.")
+                .and_then(|(groups, _)| at(&settings, groups));
             let groups = groups.and_then(Value::as_array).map_or(1, Vec::len);
             let settings = &settings;
             (0..groups).filter_map(move |number| {
                 let key = key.replace(".N.", &format!(".{number}."));
                 let value = at(settings, &key)?.clone();
-                let row = [("key", key.into()), ("value", value), ("ask", ask.as_str().into())];
-                Some(row.map(|(key, value)| (key.to_owned(), value)).into_iter().collect())
+                let row = [
+                    ("key", key.into()),
+                    ("value", value),
+                    ("ask", ask.as_str().into()),
+                ];
+                Some(
+                    row.map(|(key, value)| (key.to_owned(), value))
+                        .into_iter()
+                        .collect(),
+                )
             })
         });
         let rows: Vec<Table> = rows.collect();
@@ -222,7 +262,10 @@ impl Imported {
     pub fn scenario(&self) -> String {
         let found = self.found.iter().cloned();
         let open = self.open.iter().map(|line| format!("to check: {line}"));
-        let comments: Vec<_> = found.chain(open).map(|line| format!("# {line}\n")).collect();
+        let comments: Vec<_> = found
+            .chain(open)
+            .map(|line| format!("# {line}\n"))
+            .collect();
         format!("{}\n{}", comments.concat(), self.with_guesses())
     }
 }

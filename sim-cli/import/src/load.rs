@@ -49,12 +49,19 @@ impl Imported {
         // Backups get no requests.
         let in_use = groups(&mut self.settings).filter(|group| !group.contains_key("priority"));
         let size = |group: &Table| {
-            let slots = group.get("capacity").and_then(Value::as_integer).unwrap_or(1);
+            let slots = group
+                .get("capacity")
+                .and_then(Value::as_integer)
+                .unwrap_or(1);
             (servers_of(group) as f64, slots as f64)
         };
         let in_use: Vec<(f64, f64)> = in_use.map(|group| size(group)).collect();
         let servers = in_use.iter().map(|(count, _)| count).sum::<f64>().max(1.0);
-        let most = in_use.iter().map(|(_, slots)| *slots).reduce(f64::min).unwrap_or(1.0);
+        let most = in_use
+            .iter()
+            .map(|(_, slots)| *slots)
+            .reduce(f64::min)
+            .unwrap_or(1.0);
         let (busy, is_stated) = match (known.slots, target) {
             (Some(Slots::Busy(busy)), _) => (busy, true),
             (_, Some(Slots::Busy(busy))) => (busy.min(BUSY), false),
@@ -66,14 +73,16 @@ impl Imported {
         };
         // Only who says that few requests keep servers busy makes them slow.
         let work_s = (busy * slots * servers / rate).min(if is_stated { f64::MAX } else { WORK_S });
-        let Fitted { slots, work_s } =
-            *self.fitted.insert(known.fitted.unwrap_or(Fitted { slots, work_s }));
+        let Fitted { slots, work_s } = *self
+            .fitted
+            .insert(known.fitted.unwrap_or(Fitted { slots, work_s }));
         let work_us = (work_s * 1e6).round().max(1.0);
         for group in groups(&mut self.settings) {
             group.insert("capacity".to_owned(), (slots as i64).into());
             set(group, "service.exponential.mean", &format!("'{work_us}us'"));
         }
-        self.guessed.retain(|(key, _)| !is_stated || *key != CAPACITY);
+        self.guessed
+            .retain(|(key, _)| !is_stated || *key != CAPACITY);
         self.found.push(format!(
             "{rate:.0} requests/s keep servers {:.0} % busy if each has {} and works {} on a request",
             100.0 * rate * work_s / servers / slots,

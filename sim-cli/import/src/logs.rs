@@ -66,7 +66,9 @@ pub struct Logs {
 }
 
 fn span_ns(visits: &[Visit]) -> Nanos {
-    visits.last().map_or(0, |last| last.start_ns.abs_diff(visits[0].start_ns))
+    visits
+        .last()
+        .map_or(0, |last| last.start_ns.abs_diff(visits[0].start_ns))
 }
 
 fn visit(entry: &Entry<'_>, server: u32) -> Visit {
@@ -77,7 +79,15 @@ fn visit(entry: &Entry<'_>, server: u32) -> Visit {
     });
     let key = hash(entry.text(Part::Key).as_bytes()).cast_signed();
     let (took_ns, is_good) = (entry.took_ns, entry.is_good());
-    Visit { start_ns, end_ns, server, arrived_ns, took_ns, key, is_good }
+    Visit {
+        start_ns,
+        end_ns,
+        server,
+        arrived_ns,
+        took_ns,
+        key,
+        is_good,
+    }
 }
 
 impl Places {
@@ -89,13 +99,24 @@ impl Places {
             "" if server.is_empty() => self.all.get(self.last).map_or("", |last| &last.backend),
             backend => backend,
         };
-        self.last = *self.numbers.entry(format!("{backend}/{server}")).or_insert(self.all.len());
+        self.last = *self
+            .numbers
+            .entry(format!("{backend}/{server}"))
+            .or_insert(self.all.len());
         if self.last == self.all.len() {
             // Some lines name only the server, and the configuration knows its backend.
             let is_its = |one: &&proxy::Fleet| backend.is_empty() && one.has(server);
-            let backend = self.configured.iter().find(is_its).map_or(backend, |one| &one.name);
+            let backend = self
+                .configured
+                .iter()
+                .find(is_its)
+                .map_or(backend, |one| &one.name);
             let backend = backend.to_owned();
-            self.all.push(Place { backend, is_server: !server.is_empty(), requests: 0 });
+            self.all.push(Place {
+                backend,
+                is_server: !server.is_empty(),
+                requests: 0,
+            });
         }
         self.all[self.last].requests += 1;
         self.last as u32
@@ -105,7 +126,10 @@ impl Places {
     /// `None`: there are no requests. `stated`: the one that is meant.
     fn chosen(&self, stated: Option<&str>) -> Option<(String, Option<String>)> {
         let mut backends = BTreeMap::<&str, u64>::new();
-        for Place { backend, requests, .. } in &self.all {
+        for Place {
+            backend, requests, ..
+        } in &self.all
+        {
             *backends.entry(backend).or_default() += requests;
         }
         let is_configured = |name: &str| self.configured.iter().any(|fleet| fleet.name == name);
@@ -113,7 +137,11 @@ impl Places {
             |(name, count): &(&&str, &u64)| (stated == Some(**name), is_configured(name), **count);
         let most = backends.iter().max_by_key(rank)?;
         let shown = |(name, count): (&&str, &u64)| {
-            let name = if name.is_empty() { "without a name" } else { name };
+            let name = if name.is_empty() {
+                "without a name"
+            } else {
+                name
+            };
             format!("{name} ({})", counted(*count, "request"))
         };
         let others = backends.iter().filter(|other| *other != most);
@@ -133,9 +161,19 @@ impl Logs {
     /// Reads files in any known format. Lines that are none of its format are counted; a larger share of them than is
     /// allowed is an error. `fleets`: those of the configuration.
     pub fn read(files: Vec<Input>, known: &Known, fleets: &[proxy::Fleet]) -> Result<Self, String> {
-        let places = Places { configured: fleets.to_vec(), ..Places::default() };
-        let name = files.first().map_or_else(String::new, |file| file.name.clone());
-        let mut logs = Self { name, places, has_servers: true, ..Self::default() };
+        let places = Places {
+            configured: fleets.to_vec(),
+            ..Places::default()
+        };
+        let name = files
+            .first()
+            .map_or_else(String::new, |file| file.name.clone());
+        let mut logs = Self {
+            name,
+            places,
+            has_servers: true,
+            ..Self::default()
+        };
         for file in files {
             logs.add(file, known)?;
         }
@@ -166,8 +204,16 @@ impl Logs {
         self.spans.extend((count > 0).then_some(span));
         self.has_servers &= log.has(Part::Server);
         self.resolution_ns = self.resolution_ns.max(log.resolution_ns);
-        self.system = if self.system.is_empty() { log.system } else { self.system };
-        let stamp = if log.stamp == Stamp::End { "end" } else { "start" };
+        self.system = if self.system.is_empty() {
+            log.system
+        } else {
+            self.system
+        };
+        let stamp = if log.stamp == Stamp::End {
+            "end"
+        } else {
+            "start"
+        };
         self.found.push(format!(
             "{name}: {}, {}, with the time of their {stamp} to {}; {}",
             log.name,
@@ -175,9 +221,19 @@ impl Logs {
             show(log.resolution_ns),
             log.describe_took()
         ));
-        let SkippedLines { bad_lines, other_lines, .. } = reader.skipped;
+        let SkippedLines {
+            bad_lines,
+            other_lines,
+            ..
+        } = reader.skipped;
         if bad_lines > 0 {
-            self.open.extend(reader.skipped.to_string().lines().map(|line| line.trim().to_owned()));
+            self.open.extend(
+                reader
+                    .skipped
+                    .to_string()
+                    .lines()
+                    .map(|line| line.trim().to_owned()),
+            );
         }
         if other_lines > 0 {
             let others = counted(other_lines, "line");
@@ -192,16 +248,30 @@ impl Logs {
     pub fn balancers(&self) -> usize {
         let at_once = |(from, to): &(i64, i64)| {
             let middle = from + (to - from) / 2;
-            self.spans.iter().filter(|(from, to)| (*from..=*to).contains(&middle)).count()
+            self.spans
+                .iter()
+                .filter(|(from, to)| (*from..=*to).contains(&middle))
+                .count()
         };
         // Services write logs of their own.
         let is_balancer = !self.system.is_empty();
-        self.spans.iter().map(at_once).max().filter(|_| is_balancer).unwrap_or(1)
+        self.spans
+            .iter()
+            .map(at_once)
+            .max()
+            .filter(|_| is_balancer)
+            .unwrap_or(1)
     }
 
     /// Shows the requests of the chosen backend in the order in which they reached servers.
     fn each(&mut self, mut each: impl FnMut(Visit) -> Result<(), String>) -> Result<(), String> {
-        let Self { visits, places, has_servers, backend, .. } = self;
+        let Self {
+            visits,
+            places,
+            has_servers,
+            backend,
+            ..
+        } = self;
         visits.each(|mut visit| {
             let place = &places.all[visit.server as usize];
             if place.backend != *backend {
@@ -222,15 +292,26 @@ impl Logs {
         let is_ours = |place: &&Place| place.backend == self.backend;
         let ours = self.places.all.iter().filter(is_ours);
         let count = ours.clone().map(|place| place.requests).sum::<u64>();
-        let servers = ours.filter(|place| place.is_server && self.has_servers).count().max(1);
+        let servers = ours
+            .filter(|place| place.is_server && self.has_servers)
+            .count()
+            .max(1);
         // Those of a wrong clock are few, and further from most requests than these are from each other.
         let few = (STRAYS_MAX * count as f64) as u64;
         let (mut before, mut from_ns, mut to_ns) = (0, 0, 0);
         // The visits in a row that took the shortest time tell most of how servers work.
         let (mut busiest, mut recent) = (Vec::new(), Vec::new());
         self.each(|visit| {
-            from_ns = if before <= few { visit.start_ns } else { from_ns };
-            to_ns = if before < count - few { visit.start_ns } else { to_ns };
+            from_ns = if before <= few {
+                visit.start_ns
+            } else {
+                from_ns
+            };
+            to_ns = if before < count - few {
+                visit.start_ns
+            } else {
+                to_ns
+            };
             before += 1;
             recent.extend(Some(visit).filter(|visit| visit.end_ns > visit.start_ns));
             if recent.len() == SAMPLE {
@@ -243,28 +324,41 @@ impl Logs {
         })?;
         let most_ns = to_ns - from_ns;
         if most_ns == 0 {
-            return Err(format!("{}: all requests arrive at once: take a longer part", self.name));
+            return Err(format!(
+                "{}: all requests arrive at once: take a longer part",
+                self.name
+            ));
         }
         let valid_ns = from_ns.saturating_sub(most_ns)..=to_ns.saturating_add(most_ns);
-        let slots = if let Some(Slots::Number(slots)) = known { Some(slots) } else { None };
+        let slots = if let Some(Slots::Number(slots)) = known {
+            Some(slots)
+        } else {
+            None
+        };
         let visits = if busiest.is_empty() { recent } else { busiest };
         let mut found = work::find(visits, self.resolution_ns, slots);
         // `access` for `logs/access.log.1.gz`.
         let name = self.name.rsplit(['/', '\\']).next().unwrap_or_default();
-        let name = name.split('.').find(|part| !part.is_empty()).unwrap_or_default();
+        let name = name
+            .split('.')
+            .find(|part| !part.is_empty())
+            .unwrap_or_default();
         let mut requests = Requests::of(usable_name(name));
         let (mut work, mut done) = (Servers::new(found.model), Vec::new());
         self.each(|visit| {
             if valid_ns.contains(&visit.start_ns) {
                 work.visit(visit, &mut done);
             }
-            done.drain(..).try_for_each(|request| requests.add(&request))
+            done.drain(..)
+                .try_for_each(|request| requests.add(&request))
         })?;
         work.end(&mut done);
         done.iter().try_for_each(|request| requests.add(request))?;
         if requests.count < count {
             let strays = counted(count - requests.count, "request");
-            self.open.push(format!("{strays} far from all others left out: was a clock wrong?"));
+            self.open.push(format!(
+                "{strays} far from all others left out: was a clock wrong?"
+            ));
         }
         let mut speed = 1.0;
         if let (Some(Slots::Busy(busy)), Some(inside)) = (known, requests.inside()) {
@@ -283,6 +377,12 @@ impl Logs {
                 ));
             }
         }
-        Ok(Fleet { logs: self, requests, servers, found, speed })
+        Ok(Fleet {
+            logs: self,
+            requests,
+            servers,
+            found,
+            speed,
+        })
     }
 }

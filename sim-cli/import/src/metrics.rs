@@ -84,28 +84,41 @@ struct ReportFormat {
 
 /// The names of the programs whose Prometheus metrics lbsim can query.
 pub fn programs() -> Vec<&'static str> {
-    PROGRAMS.iter().map(|program| program.name.as_str()).collect()
+    PROGRAMS
+        .iter()
+        .map(|program| program.name.as_str())
+        .collect()
 }
 
 /// Three queries for the metrics of a program, as commands. The error names the programs that are known.
 pub fn queries(program: &str) -> Result<String, String> {
-    let known = programs().contains(&program).then(|| script(program, "web", ""));
+    let known = programs()
+        .contains(&program)
+        .then(|| script(program, "web", ""));
     known.ok_or_else(|| format!("write one of {}", programs().join(", ")))
 }
 
 /// The same for a known program and a Deployment; its namespace may be empty.
 pub fn script(program: &str, name: &str, namespace: &str) -> String {
-    let exporter =
-        PROGRAMS.iter().find(|exporter| exporter.name == program).expect("a known program");
+    let exporter = PROGRAMS
+        .iter()
+        .find(|exporter| exporter.name == program)
+        .expect("a known program");
     let within = |label: Option<&str>| match label {
         Some(label) if !namespace.is_empty() => format!(",{label}=\"{namespace}\""),
         _ => String::new(),
     };
     let labels =
         exporter.labels.replace("web", name) + &within(exporter.namespace_label.as_deref());
-    let pods =
-        format!("pod=~\"{name}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}", within(Some("namespace")));
-    let unit = if unit_ns(&exporter.latency) == SECOND { "s" } else { "ms" };
+    let pods = format!(
+        "pod=~\"{name}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}",
+        within(Some("namespace"))
+    );
+    let unit = if unit_ns(&exporter.latency) == SECOND {
+        "s"
+    } else {
+        "ms"
+    };
     let words = [
         ("RATE", &*exporter.requests),
         ("TIMES", &exporter.latency),
@@ -114,13 +127,21 @@ pub fn script(program: &str, name: &str, namespace: &str) -> String {
         ("PODS", &pods),
     ];
     let text = include_str!("queries.sh").replace("\"web\"", &format!("\"{name}\""));
-    words.into_iter().fold(text, |text, (word, value)| text.replace(word, value))
+    words
+        .into_iter()
+        .fold(text, |text, (word, value)| text.replace(word, value))
 }
 
 /// The unit of the values of a metric [ns].
 fn unit_ns(metric: &str) -> Nanos {
-    let is_ms = ["milliseconds", "_ms", "_rq_time"].iter().any(|mark| metric.contains(mark));
-    if is_ms || metric.starts_with("ms") { MILLISECOND } else { SECOND }
+    let is_ms = ["milliseconds", "_ms", "_rq_time"]
+        .iter()
+        .any(|mark| metric.contains(mark));
+    if is_ms || metric.starts_with("ms") {
+        MILLISECOND
+    } else {
+        SECOND
+    }
 }
 
 /// A series as Prometheus names it, and its values.
@@ -135,14 +156,18 @@ struct Series<'t> {
 /// Adds metrics or a report to `found`; `None` if the text is neither.
 pub fn read(name: &str, text: &str, found: &mut Metrics) -> Option<Result<(), String>> {
     let start = text.trim_start();
-    let is_answer =
-        ["\"metric\"", "\"resultType\"", "\"errorType\""].iter().any(|key| text.contains(key));
+    let is_answer = ["\"metric\"", "\"resultType\"", "\"errorType\""]
+        .iter()
+        .any(|key| text.contains(key));
     if start.starts_with(['{', '[']) && is_answer && !text.contains("\"Point\"") {
         let answer: Value = serde_json::from_str(text).ok()?;
         if let Some(error) = answer["error"].as_str() {
             return Some(Err(format!("Prometheus answers: {error}")));
         }
-        let result = answer.pointer("/data/result").unwrap_or(&answer).as_array()?;
+        let result = answer
+            .pointer("/data/result")
+            .unwrap_or(&answer)
+            .as_array()?;
         if result.is_empty() {
             let help = "Prometheus has no such series: are the labels in the query right?";
             found.open.push(format!("{name}: {help}"));
@@ -152,10 +177,17 @@ pub fn read(name: &str, text: &str, found: &mut Metrics) -> Option<Result<(), St
             found.add_answer(series);
         }
     } else if start.starts_with("# TYPE ") || start.starts_with("# HELP ") {
-        text.lines().filter_map(series).for_each(|series| found.add(&series));
+        text.lines()
+            .filter_map(series)
+            .for_each(|series| found.add(&series));
     } else {
-        let report = start.starts_with(['{', '[']).then(|| serde_json::from_str(text).ok());
-        if !report.flatten().is_some_and(|report| found.add_json_report(&report)) {
+        let report = start
+            .starts_with(['{', '['])
+            .then(|| serde_json::from_str(text).ok());
+        if !report
+            .flatten()
+            .is_some_and(|report| found.add_json_report(&report))
+        {
             REPORTS.split('|').find(|mark| text.contains(mark))?;
             found.add_report(text);
         }
@@ -175,7 +207,10 @@ pub fn read(name: &str, text: &str, found: &mut Metrics) -> Option<Result<(), St
 
 /// A line of the text format: `name{le="0.1",code="200"} 12`.
 fn series(line: &str) -> Option<Series<'_>> {
-    let line = line.split(" # ").next().filter(|line| !line.starts_with('#'))?;
+    let line = line
+        .split(" # ")
+        .next()
+        .filter(|line| !line.starts_with('#'))?;
     let (series, value) = line.rsplit_once("} ").or_else(|| line.split_once(' '))?;
     let (name, labels) = series.split_once('{').unwrap_or((series, ""));
     let label = |name: &str| {
@@ -183,23 +218,35 @@ fn series(line: &str) -> Option<Series<'_>> {
         labels.find_map(|label| label.strip_prefix(name)?.strip_prefix("=\""))
     };
     let values = vec![(0, value.split_whitespace().next()?.parse().ok()?)];
-    Some(Series { name, le: label("le"), quantile: label("quantile"), values })
+    Some(Series {
+        name,
+        le: label("le"),
+        quantile: label("quantile"),
+        values,
+    })
 }
 
 /// Names and values in a line of a report: `avg=60ms`, `[mean, 99] 60ms, 400ms`, or words before a number.
 fn said(line: &str) -> Vec<(String, String)> {
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let words: Vec<&str> = line.split_whitespace().collect();
-    let mut pairs: Vec<_> =
-        words.iter().filter_map(|word| word.split_once('=').map(pair)).collect();
-    let listed = line.split_once('[').and_then(|(_, rest)| rest.split_once(']'));
+    let mut pairs: Vec<_> = words
+        .iter()
+        .filter_map(|word| word.split_once('=').map(pair))
+        .collect();
+    let listed = line
+        .split_once('[')
+        .and_then(|(_, rest)| rest.split_once(']'));
     if let Some((names, values)) = listed.filter(|(names, _)| names.contains(", ")) {
         pairs.extend(names.split(", ").zip(values.split(", ")).map(pair));
     }
     let is_number = |word: &&str| word.starts_with(|c: char| c.is_ascii_digit());
     if let (true, Some(at)) = (pairs.is_empty(), words.iter().skip(1).position(is_number)) {
         let rate = words.iter().find_map(|word| word.strip_suffix("/s"));
-        let unit = words.get(at + 2).filter(|word| word.starts_with("sec")).map_or("", |_| "s");
+        let unit = words
+            .get(at + 2)
+            .filter(|word| word.starts_with("sec"))
+            .map_or("", |_| "s");
         let value = rate.map_or_else(|| words[at + 1].to_owned() + unit, str::to_owned);
         pairs.push((words[..=at].join(" "), value));
     }
@@ -213,29 +260,63 @@ impl Metrics {
         let number = |value: &Value| value.as_str()?.parse::<f64>().ok();
         let name = label("lbsim").or(label("__name__")).unwrap_or("rate");
         self.fleet = label("lbsim_fleet").map_or(take(&mut self.fleet), str::to_owned);
-        let pairs = answer["values"].as_array().into_iter().flatten().chain([&answer["value"]]);
+        let pairs = answer["values"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .chain([&answer["value"]]);
         let (le, quantile) = (label("le"), label("quantile"));
         let at = |pair: &Value| pair[0].as_f64().map(|at_s| at_s as u64);
-        let values = pairs.filter_map(|pair| Some((at(pair)?, number(&pair[1])?))).collect();
-        self.add(&Series { name, le, quantile, values });
+        let values = pairs
+            .filter_map(|pair| Some((at(pair)?, number(&pair[1])?)))
+            .collect();
+        self.add(&Series {
+            name,
+            le,
+            quantile,
+            values,
+        });
         let native = answer["histograms"].as_array().and_then(|all| all.last());
         let native = &native.unwrap_or(&answer["histogram"])[1];
         let mut up_to = 0.0;
         for bucket in native["buckets"].as_array().into_iter().flatten() {
             up_to += number(&bucket[3]).unwrap_or(0.0);
             let values = vec![(0, up_to)];
-            self.add(&Series { name, le: bucket[2].as_str(), quantile, values });
+            self.add(&Series {
+                name,
+                le: bucket[2].as_str(),
+                quantile,
+                values,
+            });
         }
         for part in ["sum", "count"] {
             let name = &*format!("{}_{part}", name.trim_end_matches("_mean"));
-            let values = number(&native[part]).map(|value| (0, value)).into_iter().collect();
-            self.add(&Series { name, le, quantile, values });
+            let values = number(&native[part])
+                .map(|value| (0, value))
+                .into_iter()
+                .collect();
+            self.add(&Series {
+                name,
+                le,
+                quantile,
+                values,
+            });
         }
     }
 
     /// Takes a series for what its name says.
-    fn add(&mut self, Series { name, le, quantile, values }: &Series<'_>) {
-        let Some(&(_, last)) = values.last().filter(|(_, value)| value.is_finite()) else { return };
+    fn add(
+        &mut self,
+        Series {
+            name,
+            le,
+            quantile,
+            values,
+        }: &Series<'_>,
+    ) {
+        let Some(&(_, last)) = values.last().filter(|(_, value)| value.is_finite()) else {
+            return;
+        };
         match *name {
             "rate" => {
                 for (at_s, rate) in values {
@@ -249,13 +330,18 @@ impl Metrics {
         }
         let (base, part) = name.rsplit_once('_').unwrap_or((name, ""));
         let is_part = matches!(part, "bucket" | "sum" | "count" | "mean");
-        let times = self.times.entry((if is_part { base } else { name }).to_owned()).or_default();
+        let times = self
+            .times
+            .entry((if is_part { base } else { name }).to_owned())
+            .or_default();
         let unit_ns = unit_ns(name) as f64;
         let share = |text: Option<&str>| text.and_then(|text| text.parse::<f64>().ok());
         match (share(*le), share(*quantile), part) {
             (Some(le), ..) => *times.buckets.entry((le * unit_ns) as Nanos).or_default() += last,
             (_, Some(share), _) => {
-                times.quantiles.insert((share * 1e6).round() as u32, last * unit_ns);
+                times
+                    .quantiles
+                    .insert((share * 1e6).round() as u32, last * unit_ns);
             }
             (.., "sum") => times.sum_ns += last * unit_ns,
             (.., "count") => times.count += last,
@@ -267,7 +353,9 @@ impl Metrics {
     /// The times of requests, and their mean [ns]: a program has others too, such as those of its garbage collector.
     fn times(&self) -> Option<(&Times, f64)> {
         let rank = |(name, (times, _)): &(&String, (&Times, f64))| {
-            let is_likely = ["request", "response"].iter().any(|word| name.contains(word));
+            let is_likely = ["request", "response"]
+                .iter()
+                .any(|word| name.contains(word));
             // The queries of `queries.sh` name their result after its unit.
             let is_known = ["s", "ms"].contains(&name.as_str())
                 || PROGRAMS.iter().any(|exporter| exporter.latency == **name);
@@ -291,13 +379,18 @@ impl Metrics {
         let matching = formats
             .iter()
             .find_map(|format| Some((format, number(&format.rate)?, number(&format.mean)?)));
-        let Some((format, rate, mean)) = matching else { return false };
+        let Some((format, rate, mean)) = matching else {
+            return false;
+        };
         let unit_ns = unit(&format.unit).expect("a unit") as f64;
         self.rates.insert(0, rate);
         let times = self.times.entry("report".to_owned()).or_default();
         (times.sum_ns, times.count) = (mean * unit_ns, 1.0);
         let quantiles = format.percentiles.iter().filter_map(|(percentile, path)| {
-            Some((percentile.parse::<u32>().ok()? * 10_000, number(path)? * unit_ns))
+            Some((
+                percentile.parse::<u32>().ok()? * 10_000,
+                number(path)? * unit_ns,
+            ))
         });
         times.quantiles.extend(quantiles);
         true
@@ -315,18 +408,25 @@ impl Metrics {
         }
         // Locust writes a table, whose last row is the sum.
         if let [names, .., sum] = &lines[..] {
-            let columns = split::table(names, b',').into_iter().zip(split::table(sum, b','));
+            let columns = split::table(names, b',')
+                .into_iter()
+                .zip(split::table(sum, b','));
             columns.for_each(|(name, value)| self.say(name, value));
         }
     }
 
     /// What a report says first counts. Times without a unit are milliseconds.
     fn say(&mut self, name: &str, value: &str) {
-        let name = name.trim_end_matches(" in").trim_end_matches([':', '.']).to_lowercase();
+        let name = name
+            .trim_end_matches(" in")
+            .trim_end_matches([':', '.'])
+            .to_lowercase();
         let value = value.trim().replace('µ', "u");
         let is_in = |words: &str| words.split('|').any(|word| word == name);
         let number = value.parse::<f64>().ok();
-        let time_ns = number.map(|ms| ms * 1e6).or(parse_duration(&value).ok().map(|ns| ns as f64));
+        let time_ns = number
+            .map(|ms| ms * 1e6)
+            .or(parse_duration(&value).ok().map(|ns| ns as f64));
         let share = name.trim_matches(['p', '(', ')', '%']).parse::<f64>().ok();
         let times = self.times.entry("report".to_owned()).or_default();
         match (share, time_ns) {
@@ -338,7 +438,10 @@ impl Metrics {
                 (times.sum_ns, times.count) = (ns, 1.0);
             }
             (Some(share @ 1.0..100.0), Some(ns)) => {
-                times.quantiles.entry((share * 1e4).round() as u32).or_insert(ns);
+                times
+                    .quantiles
+                    .entry((share * 1e4).round() as u32)
+                    .or_insert(ns);
             }
             _ => {}
         }
@@ -351,15 +454,25 @@ impl Metrics {
         let mut server = Table::from_iter([("count".to_owned(), servers.into())]);
         if let Some((rate, most)) = self.rate() {
             let rounded = (rate * 100.0).round() / 100.0;
-            set(&mut settings, "workload.arrivals.poisson.rate", &format!("\"{rounded}/s\""));
+            set(
+                &mut settings,
+                "workload.arrivals.poisson.rate",
+                &format!("\"{rounded}/s\""),
+            );
             let more = 100.0 * (most / rate - 1.0);
-            found.push(format!("{rate:.0} requests/s, {most:.0} at most (+{more:.0} %)"));
+            found.push(format!(
+                "{rate:.0} requests/s, {most:.0} at most (+{more:.0} %)"
+            ));
         }
         let times = self.times();
         if let Some((times, mean_ns)) = times {
             let time = |ns: f64| format!("\"{}us\"", (ns / 1e3).round().max(1.0));
             let known = LOGNORMAL.iter().filter_map(|(percent, most)| {
-                Some((percent, *most, times.quantile_ns(f64::from(*percent) / 100.0)?))
+                Some((
+                    percent,
+                    *most,
+                    times.quantile_ns(f64::from(*percent) / 100.0)?,
+                ))
             });
             let known: Vec<_> = known.collect();
             let fits = |(_, most, ns): &&(_, f64, f64)| (1.01..*most).contains(&(ns / mean_ns));
@@ -373,15 +486,23 @@ impl Metrics {
                     )
                 }
                 (_, Some(p50), Some((percent, _, ns))) if p50 < *ns => {
-                    format!("quantiles = {{ p50 = {}, p{percent} = {} }}", time(p50), time(*ns))
+                    format!(
+                        "quantiles = {{ p50 = {}, p{percent} = {} }}",
+                        time(p50),
+                        time(*ns)
+                    )
                 }
                 _ => format!("exponential.mean = {}", time(mean_ns)),
             };
             set(&mut server, "service", &format!("{{ {service} }}"));
-            let highest =
-                known.first().map(|(percent, _, ns)| format!(", p{percent} {}", rounded(*ns)));
+            let highest = known
+                .first()
+                .map(|(percent, _, ns)| format!(", p{percent} {}", rounded(*ns)));
             let highest = highest.unwrap_or_default();
-            found.push(format!("response times: mean {}{highest}", rounded(mean_ns)));
+            found.push(format!(
+                "response times: mean {}{highest}",
+                rounded(mean_ns)
+            ));
         }
         let rate = self.rate().map(|(rate, _)| Rate(rate)).or(known.rate);
         if let (Some(Rate(rate)), Some((_, mean_ns))) = (rate, times) {
@@ -398,13 +519,19 @@ impl Metrics {
                     } else if slots < SLOTS_LEAST {
                         guessed.push((CAPACITY, ELSE_BUSY.to_owned()));
                     }
-                    if slots < SLOTS_LEAST { (1, 1.0) } else { whole(slots) }
+                    if slots < SLOTS_LEAST {
+                        (1, 1.0)
+                    } else {
+                        whole(slots)
+                    }
                 }
             };
             server.insert("capacity".to_owned(), i64::from(slots).into());
             if !is_usual(speed) {
                 server.insert("speed".to_owned(), speed.into());
-                found.push(format!("slots are whole: {slots} are as busy at speed {speed}"));
+                found.push(format!(
+                    "slots are whole: {slots} are as busy at speed {speed}"
+                ));
             }
             let busy = (inside / f64::from(slots) / speed).min(0.99);
             let waits = 100.0 * waits(slots.into(), busy);
@@ -415,7 +542,13 @@ impl Metrics {
             }
         }
         settings.insert("servers".to_owned(), vec![toml::Value::from(server)].into());
-        Imported { settings, found, open, guessed, fitted: None }
+        Imported {
+            settings,
+            found,
+            open,
+            guessed,
+            fitted: None,
+        }
     }
 }
 
@@ -428,18 +561,28 @@ impl Times {
             sum += (up_to - before) * from.midpoint(to) as f64;
             (before, from) = (up_to, to);
         }
-        let (sum, count) = if self.count > 0.0 { (self.sum_ns, self.count) } else { (sum, before) };
+        let (sum, count) = if self.count > 0.0 {
+            (self.sum_ns, self.count)
+        } else {
+            (sum, before)
+        };
         (count > 0.0).then_some(sum / count)
     }
 
     fn quantile_ns(&self, share: f64) -> Option<f64> {
         let rank = share * self.buckets.values().last().copied().unwrap_or(0.0);
-        let above = self.buckets.iter().find(|(_, up_to)| **up_to >= rank && rank > 0.0);
+        let above = self
+            .buckets
+            .iter()
+            .find(|(_, up_to)| **up_to >= rank && rank > 0.0);
         let inside = above.map(|(&to, &up_to)| {
             let (&from, &before) = self.buckets.range(..to).next_back().unwrap_or((&0, &0.0));
             let to = if to == Nanos::MAX { from } else { to };
             from as f64 + (to - from) as f64 * (rank - before) / (up_to - before)
         });
-        self.quantiles.get(&((share * 1e6).round() as u32)).copied().or(inside)
+        self.quantiles
+            .get(&((share * 1e6).round() as u32))
+            .copied()
+            .or(inside)
     }
 }

@@ -11,7 +11,11 @@ use super::*;
 
 /// Some 30 000 visits to three servers that are busy `load` of the time, and the work of all of them [ns].
 fn visits(model: Model, load: f64) -> (Vec<Visit>, f64) {
-    let discipline = if model.is_shared { "processor_sharing" } else { "fifo" };
+    let discipline = if model.is_shared {
+        "processor_sharing"
+    } else {
+        "fifo"
+    };
     let duration_s = 500.0 / f64::from(model.slots) / load;
     let text = format!(
         "name = 'x'\nduration = '{duration_s:.0}s'\nwarmup = '0s'\ndrain = '1h'\npolicy = 'random'\n\
@@ -21,7 +25,10 @@ fn visits(model: Model, load: f64) -> (Vec<Visit>, f64) {
         model.slots
     );
     let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("valid");
-    let options = Options { log: true, ..Options::default() };
+    let options = Options {
+        log: true,
+        ..Options::default()
+    };
     let mut simulation = Simulation::new(&scenario, 0, 0, options).expect("no trace");
     let (mut visits, mut goes_on) = (Vec::new(), true);
     while goes_on {
@@ -30,7 +37,12 @@ fn visits(model: Model, load: f64) -> (Vec<Visit>, f64) {
             let (sent_ns, server) = request.sent?;
             let [start_ns, end_ns] = [sent_ns + 100_000, request.end_ns - 100_000];
             let [start_ns, end_ns] = [start_ns, end_ns].map(Nanos::cast_signed);
-            Some(Visit { start_ns, end_ns, server, ..Visit::default() })
+            Some(Visit {
+                start_ns,
+                end_ns,
+                server,
+                ..Visit::default()
+            })
         }));
     }
     (visits, simulation.finish().service_sum_ns as f64)
@@ -58,10 +70,17 @@ fn work_is_found_in_response_times() {
         let mut rounded: Vec<Visit> = exact.iter().map(rounded).collect();
         rounded.sort_unstable();
         let found = find(rounded.clone(), MILLISECOND, None);
-        assert_eq!((found.model, found.is_known), (model, true), "{load}: {found:?}");
+        assert_eq!(
+            (found.model, found.is_known),
+            (model, true),
+            "{load}: {found:?}"
+        );
         let work = all_work(&rounded, model);
         let sum: f64 = work.iter().map(|work| work.took_ns as f64).sum();
-        assert!((sum / expected - 1.0).abs() < 0.016, "{model:?}, {load}: {sum} {expected}");
+        assert!(
+            (sum / expected - 1.0).abs() < 0.016,
+            "{model:?}, {load}: {sum} {expected}"
+        );
         let check = found.self_check.expect("many waited");
         assert!((check - 1.0).abs() < 0.1, "{model:?}, {load}: {check}");
 
@@ -78,18 +97,37 @@ fn work_is_found_in_response_times() {
 /// In a quiet fleet nobody waits, and response times are work.
 #[test]
 fn slots_that_nobody_waited_for_are_unknown() {
-    let (mut visits, _) = visits(Model { slots: 16, is_shared: false }, 0.2);
+    let (mut visits, _) = visits(
+        Model {
+            slots: 16,
+            is_shared: false,
+        },
+        0.2,
+    );
     visits.sort_unstable();
     let found = find(visits.clone(), 1, None);
-    assert!(!found.is_known && !found.model.is_shared && found.model.slots < 16, "{found:?}");
-    let work = all_work(&visits, Model { slots: 16, is_shared: false });
+    assert!(
+        !found.is_known && !found.model.is_shared && found.model.slots < 16,
+        "{found:?}"
+    );
+    let work = all_work(
+        &visits,
+        Model {
+            slots: 16,
+            is_shared: false,
+        },
+    );
     assert!(work.iter().all(|Work { visit, took_ns, .. }| {
         took_ns.abs_diff(visit.end_ns.abs_diff(visit.start_ns)) < 3
     }));
     // Requests of nearly the same length hardly overtake each other, though all are worked on at once.
     let even = |i: i64| {
         let (start_ns, more_ns) = (5 * i * 1_000_000, i * 7_919 % 20 * 1_000_000);
-        Visit { start_ns, end_ns: start_ns + 95_000_000 + more_ns, ..Visit::default() }
+        Visit {
+            start_ns,
+            end_ns: start_ns + 95_000_000 + more_ns,
+            ..Visit::default()
+        }
     };
     let found = find((0..20_000).map(even).collect(), 1, None);
     assert!(!found.is_known && found.model.slots >= 19, "{found:?}");
@@ -119,22 +157,43 @@ fn rows_are_sorted_through_files() {
 /// that no line has), or the beginning of the error.
 pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
     let error = expected.get("error").and_then(Value::as_str);
-    let Imported { settings, found, open, guessed, .. } = match found {
+    let Imported {
+        settings,
+        found,
+        open,
+        guessed,
+        ..
+    } = match found {
         Ok(imported) => imported,
         Err(e) => {
-            return assert!(error.is_some_and(|error| e.starts_with(error)), "{e}\n{expected}");
+            return assert!(
+                error.is_some_and(|error| e.starts_with(error)),
+                "{e}\n{expected}"
+            );
         }
     };
     assert_eq!(error, None, "{settings}");
-    let guessed = guessed.into_iter().map(|(key, ask)| format!("{key}: {ask}")).collect();
+    let guessed = guessed
+        .into_iter()
+        .map(|(key, ask)| format!("{key}: {ask}"))
+        .collect();
     for (key, value) in expected {
         let lines = [("found", &found), ("open", &open), ("guessed", &guessed)];
         let lines = lines.into_iter().find(|lines| lines.0 == key);
         if let Some((_, lines)) = lines {
-            for part in value.as_array().expect("a list").iter().filter_map(Value::as_str) {
+            for part in value
+                .as_array()
+                .expect("a list")
+                .iter()
+                .filter_map(Value::as_str)
+            {
                 let is_in = |line: &&String| line.contains(part.trim_start_matches('!'));
                 let count = lines.iter().filter(is_in).count();
-                assert_eq!(count, usize::from(!part.starts_with('!')), "{part}: {lines:#?}");
+                assert_eq!(
+                    count,
+                    usize::from(!part.starts_with('!')),
+                    "{part}: {lines:#?}"
+                );
             }
         } else {
             let value = Some(value).filter(|value| value.as_str() != Some("none"));
@@ -143,7 +202,11 @@ pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
                 Ok(number) => of.get(number).cloned(),
                 Err(_) => of.get(key).cloned(),
             };
-            assert_eq!(key.split('.').try_fold(whole, inner).as_ref(), value, "{key}\n{settings}");
+            assert_eq!(
+                key.split('.').try_fold(whole, inner).as_ref(),
+                value,
+                "{key}\n{settings}"
+            );
         }
     }
 }
@@ -165,8 +228,18 @@ fn try_read(
     bad_lines_max: f64,
 ) -> Result<Imported, String> {
     let bytes = Box::new(std::io::Cursor::new(text.to_owned().into_bytes()));
-    let input = Input { name: "a.log".to_owned(), bytes };
-    let logs = Logs::read(vec![input], &Known { bad_lines_max, ..Known::default() }, configured)?;
+    let input = Input {
+        name: "a.log".to_owned(),
+        bytes,
+    };
+    let logs = Logs::read(
+        vec![input],
+        &Known {
+            bad_lines_max,
+            ..Known::default()
+        },
+        configured,
+    )?;
     Ok(logs.fleet(None)?.imported(Some("a.csv")))
 }
 
@@ -196,7 +269,10 @@ fn logs_complete_a_configuration() {
     assert_eq!(found.settings, imported(both, &[], &[]).settings);
     let mismatch =
         "servers: the configuration has 1, and the logs name 3; do they belong together?";
-    assert_eq!(found.open, ["web.cfg:7: not modelled", mismatch, "duration: a pause"]);
+    assert_eq!(
+        found.open,
+        ["web.cfg:7: not modelled", mismatch, "duration: a pause"]
+    );
     assert_eq!(found.guessed, [(NODES, "?".to_owned())]);
     let mut guessed = imported(proxy, &[], &[CAPACITY]);
     assert_eq!(guessed.slots(), None);
@@ -215,7 +291,11 @@ fn log(parts: &Value) -> String {
         let copy = |i: i64| {
             let time_s = (number(2, 1_795_514_400) + i * number(3, 1)).to_string();
             let clock = format!("10:{:02}:{:02}", i / 60, i % 60);
-            part[1].as_str().expect("a text").replace("{s}", &time_s).replace("{clock}", &clock)
+            part[1]
+                .as_str()
+                .expect("a text")
+                .replace("{s}", &time_s)
+                .replace("{clock}", &clock)
         };
         (0..number(0, 1)).map(copy).collect::<String>()
     };
@@ -251,17 +331,32 @@ fn files_say_together_what_is_stated() {
         let mut expected = case.as_table().expect("a table").clone();
         let texts = take(&mut expected, "texts").expect("texts");
         let mut files = Files::default();
-        let texts = texts.as_array().expect("a list").iter().filter_map(Value::as_str).enumerate();
+        let texts = texts
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter_map(Value::as_str)
+            .enumerate();
         let added = texts.map(|(number, text)| {
-            let bytes = Box::new(std::io::Cursor::new(text.trim_start().as_bytes().to_owned()));
-            files.add(Input { name: format!("file {number}"), bytes })
+            let bytes = Box::new(std::io::Cursor::new(
+                text.trim_start().as_bytes().to_owned(),
+            ));
+            files.add(Input {
+                name: format!("file {number}"),
+                bytes,
+            })
         });
         let added = added.collect::<Result<Vec<()>, _>>();
         let slots = take(&mut expected, "slots");
         let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("slots"));
         let rate = take(&mut expected, "rate");
         let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
-        let known = Known { slots, rate, bad_lines_max: 0.01, ..Known::default() };
+        let known = Known {
+            slots,
+            rate,
+            bad_lines_max: 0.01,
+            ..Known::default()
+        };
         let found = added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
         assert_says(found, &expected);
     }
@@ -271,7 +366,11 @@ fn files_say_together_what_is_stated() {
 #[test]
 fn one_of_several_backends_is_imported() {
     let line = |i: usize, backend: &str, server: usize| {
-        format!("{}.{:03},5,{backend},192.0.2.{server}:80\n", 1_795_514_400 + i / 9, i % 9 * 100)
+        format!(
+            "{}.{:03},5,{backend},192.0.2.{server}:80\n",
+            1_795_514_400 + i / 9,
+            i % 9 * 100
+        )
     };
     let log = |has_names: bool| {
         let rows = (0..900).map(|i| match i % 9 {
@@ -283,15 +382,38 @@ fn one_of_several_backends_is_imported() {
     let backend = |name: &str, servers: &[&str]| {
         let servers = servers.iter().map(|server| format!(" server {server} x\n"));
         let text = format!("backend {name}\n") + &servers.collect::<String>();
-        proxy::read(&text).expect("HAProxy's").expect("valid").remove(0)
+        proxy::read(&text)
+            .expect("HAProxy's")
+            .expect("valid")
+            .remove(0)
     };
     let api = backend("api", &["192.0.2.1:80"]);
     let web = backend("web", &["192.0.2.2", "192.0.2.3", "192.0.2.4"]);
     for (has_names, configured, count, left_out) in [
-        (true, vec![], 3, "is of web (700 requests); left out: api (200 requests)"),
-        (true, vec![api.clone()], 1, "is of api (200 requests); left out: web"),
-        (false, vec![api.clone()], 1, "is of api (200 requests); left out: without a name"),
-        (false, vec![api, web], 3, "is of web (700 requests); left out: api"),
+        (
+            true,
+            vec![],
+            3,
+            "is of web (700 requests); left out: api (200 requests)",
+        ),
+        (
+            true,
+            vec![api.clone()],
+            1,
+            "is of api (200 requests); left out: web",
+        ),
+        (
+            false,
+            vec![api.clone()],
+            1,
+            "is of api (200 requests); left out: without a name",
+        ),
+        (
+            false,
+            vec![api, web],
+            3,
+            "is of web (700 requests); left out: api",
+        ),
         (false, vec![], 4, ""),
     ] {
         let found = read(&log(has_names), &configured);

@@ -94,8 +94,16 @@ pub fn find(mut visits: Vec<Visit>, resolution_ns: Nanos, stated: Option<u32>) -
 
 fn find_sorted(visits: &[Visit], resolution_ns: Nanos, stated: Option<u32>) -> Found {
     let (most, at_once) = at_once(visits, resolution_ns);
-    let model = Model { slots: stated.unwrap_or(most), is_shared: false };
-    let unknown = Found { model, is_known: stated.is_some(), self_check: None, likely_slots: None };
+    let model = Model {
+        slots: stated.unwrap_or(most),
+        is_shared: false,
+    };
+    let unknown = Found {
+        model,
+        is_known: stated.is_some(),
+        self_check: None,
+        likely_slots: None,
+    };
     // Times within a second are guesses: they tell nothing of who waited for whom.
     if resolution_ns >= SECOND {
         return unknown;
@@ -103,7 +111,12 @@ fn find_sorted(visits: &[Visit], resolution_ns: Nanos, stated: Option<u32>) -> F
     let tried = |slots, is_shared| {
         let model = Model { slots, is_shared };
         let self_check = ratio(&all_work(visits, model), 0, |work| work.took_ns);
-        Found { model, is_known: true, self_check, ..unknown }
+        Found {
+            model,
+            is_known: true,
+            self_check,
+            ..unknown
+        }
     };
     let in_order = stated.or(at_once).map(|slots| tried(slots, false));
     // Slots that were found in the order of the ends leave no doubt.
@@ -120,7 +133,11 @@ fn find_sorted(visits: &[Visit], resolution_ns: Nanos, stated: Option<u32>) -> F
         is_better && shared.fits() && (is_clear || explains(&all_work(visits, shared.model)));
     // Slots that do not explain the times, or that all requests met busy, are none.
     let in_order = in_order.filter(|_| stated.is_some());
-    if is_shared { shared } else { in_order.unwrap_or(unknown) }
+    if is_shared {
+        shared
+    } else {
+        in_order.unwrap_or(unknown)
+    }
 }
 
 /// The slots with which the self-check of servers that share them is nearest to 1. With fewer it is lower.
@@ -130,16 +147,26 @@ fn shared_slots(most: u32, tried: &dyn Fn(u32) -> Found) -> Found {
     let above = slots[..slots.len() - 1].partition_point(|slots| check(&tried(*slots)) < 1.0);
     let near = [slots[above], slots[above.saturating_sub(1)]].map(tried);
     let off = |found: &Found| (check(found) - 1.0).abs();
-    near.into_iter().min_by(|a, b| off(a).total_cmp(&off(b))).expect("two")
+    near.into_iter()
+        .min_by(|a, b| off(a).total_cmp(&off(b)))
+        .expect("two")
 }
 
 /// Whether shared slots are why requests in company took longer. Their number was chosen so that the self-check holds: here
 /// it must hold among crowds of any size.
 fn explains(work: &[Work]) -> bool {
-    let mut met: Vec<u32> = work.iter().map(|work| work.met).filter(|met| *met > 0).collect();
+    let mut met: Vec<u32> = work
+        .iter()
+        .map(|work| work.met)
+        .filter(|met| *met > 0)
+        .collect();
     met.sort_unstable();
-    let Some(&median) = met.get(met.len() / 2) else { return false };
-    let stay = ratio(work, 0, |work| work.visit.end_ns.abs_diff(work.visit.start_ns));
+    let Some(&median) = met.get(met.len() / 2) else {
+        return false;
+    };
+    let stay = ratio(work, 0, |work| {
+        work.visit.end_ns.abs_diff(work.visit.start_ns)
+    });
     let in_crowds = ratio(work, median, |work| work.took_ns);
     stay.is_some_and(|ratio| ratio > 1.0 + CHECK_MAX)
         && in_crowds.is_some_and(|ratio| (ratio - 1.0).abs() <= CHECK_MAX)
@@ -149,8 +176,9 @@ fn explains(work: &[Work]) -> bool {
 fn ratio(work: &[Work], met: u32, time: fn(&Work) -> Nanos) -> Option<f64> {
     let mean = |is_more: bool| {
         let chosen = work.iter().filter(|work| (work.met > met) == is_more);
-        let (count, sum) =
-            chosen.fold((0.0, 0.0), |(count, sum), work| (count + 1.0, sum + time(work) as f64));
+        let (count, sum) = chosen.fold((0.0, 0.0), |(count, sum), work| {
+            (count + 1.0, sum + time(work) as f64)
+        });
         (count >= GROUP_LEAST).then_some(sum / count)
     };
     Some(mean(true)? / mean(false)?)
@@ -181,7 +209,12 @@ fn at_once(visits: &[Visit], resolution_ns: Nanos) -> (u32, Option<u32>) {
     let chance = (DISORDER_MAX * visits.len() as f64) as usize;
     let most = |numbers: &mut Vec<usize>| {
         numbers.sort_unstable();
-        numbers.iter().rev().nth(chance).map_or(1, |number| number + 1).min(SLOTS_MAX)
+        numbers
+            .iter()
+            .rev()
+            .nth(chance)
+            .map_or(1, |number| number + 1)
+            .min(SLOTS_MAX)
     };
     let slots = most(&mut overtaken);
     let waited = present.iter().filter(|number| **number >= slots).count();
@@ -209,14 +242,21 @@ struct Server {
 
 impl Servers {
     pub const fn new(model: Model) -> Self {
-        Self { model, servers: BTreeMap::new() }
+        Self {
+            model,
+            servers: BTreeMap::new(),
+        }
     }
 
     /// Adds to `found` what is known now. The visits of a server come in order of their starts.
     pub fn visit(&mut self, visit: Visit, found: &mut Vec<Work>) {
         let server = self.servers.entry(visit.server).or_default();
         if visit.end_ns <= visit.start_ns {
-            found.push(Work { visit, took_ns: 0, met: 0 });
+            found.push(Work {
+                visit,
+                took_ns: 0,
+                met: 0,
+            });
         } else if self.model.is_shared {
             server.share(visit, self.model.slots, found);
         } else {
@@ -233,7 +273,10 @@ impl Servers {
 
 impl Server {
     fn wait(&mut self, visit: Visit, slots: u32) -> Work {
-        let free_ns = self.ends.peek().filter(|_| self.ends.len() == slots as usize);
+        let free_ns = self
+            .ends
+            .peek()
+            .filter(|_| self.ends.len() == slots as usize);
         let free_ns = free_ns.map_or(i64::MIN, |Reverse(end_ns)| *end_ns);
         let begin_ns = visit.start_ns.max(free_ns);
         self.ends.push(Reverse(visit.end_ns));
@@ -250,7 +293,8 @@ impl Server {
     fn share(&mut self, visit: Visit, slots: u32, found: &mut Vec<Work>) {
         self.pass(visit.start_ns, slots, found);
         let met = (self.stays.len() as u32 + 1).saturating_sub(slots);
-        self.stays.push(Reverse((visit.end_ns, self.given_ns, met, visit)));
+        self.stays
+            .push(Reverse((visit.end_ns, self.given_ns, met, visit)));
     }
 
     /// Lets time pass, at whose end some requests have left.
@@ -265,7 +309,11 @@ impl Server {
                 return;
             }
             self.stays.pop();
-            found.push(Work { visit, took_ns: (self.given_ns - given_ns).max(1), met });
+            found.push(Work {
+                visit,
+                took_ns: (self.given_ns - given_ns).max(1),
+                met,
+            });
         }
         self.now_ns = until_ns;
     }

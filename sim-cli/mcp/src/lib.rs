@@ -28,10 +28,18 @@ const LOOKS: u32 = 50;
 
 /// Answers until the client closes standard input.
 pub fn serve() -> Result<(), Box<dyn std::error::Error>> {
-    let server = Server { program: std::env::current_exe()? };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let server = Server {
+        program: std::env::current_exe()?,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()?;
     let served = runtime.block_on(async {
-        server.serve((tokio::io::stdin(), tokio::io::stdout())).await?.waiting().await?;
+        server
+            .serve((tokio::io::stdin(), tokio::io::stdout()))
+            .await?
+            .waiting()
+            .await?;
         Ok(())
     });
     // A read of standard input cannot be ended.
@@ -55,7 +63,9 @@ impl ServerHandler for Server {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(TOOLS.iter().map(Tool::listed).collect()))
+        Ok(ListToolsResult::with_all_items(
+            TOOLS.iter().map(Tool::listed).collect(),
+        ))
     }
 
     async fn call_tool(
@@ -68,7 +78,9 @@ impl ServerHandler for Server {
             return Err(ErrorData::invalid_params(problem, None));
         };
         let result = self.call(tool, request, &context).await;
-        Ok(result.unwrap_or_else(|error| failed(error.to_string())).into())
+        Ok(result
+            .unwrap_or_else(|error| failed(error.to_string()))
+            .into())
     }
 }
 
@@ -98,8 +110,13 @@ impl Server {
         let mut command = Command::new(&self.program);
         command.args(tool.arguments(&request.arguments.unwrap_or_default(), folder)?);
         // A process that is ended leaves its temporary files.
-        command.envs([("TMPDIR", folder), ("TMP", folder)]).env("NO_COLOR", "1");
-        command.stdin(Stdio::null()).stdout(File::create(&output)?).stderr(File::create(&errors)?);
+        command
+            .envs([("TMPDIR", folder), ("TMP", folder)])
+            .env("NO_COLOR", "1");
+        command
+            .stdin(Stdio::null())
+            .stdout(File::create(&output)?)
+            .stderr(File::create(&errors)?);
         let (mut running, mut looks) = (Running(command.spawn()?), 0);
         let status = loop {
             if let Some(status) = running.0.try_wait()? {
@@ -109,7 +126,11 @@ impl Server {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             looks += 1;
-            if let Some(token) = context.meta.get_progress_token().filter(|_| looks % LOOKS == 0) {
+            if let Some(token) = context
+                .meta
+                .get_progress_token()
+                .filter(|_| looks % LOOKS == 0)
+            {
                 let note = ProgressNotificationParam::new(token, (looks / LOOKS).into());
                 let _ = context.peer.notify_progress(note).await;
             }
@@ -122,9 +143,13 @@ impl Server {
         // A drill that finds harm ends with 1, and has answered.
         if output.is_empty() {
             let error = errors.find("error").map(|start| errors[start..].to_owned());
-            return Ok(failed(error.unwrap_or_else(|| format!("{errors}lbsim ended: {status}"))));
+            return Ok(failed(
+                error.unwrap_or_else(|| format!("{errors}lbsim ended: {status}")),
+            ));
         }
         let texts = tool.has_notes.then_some(errors).into_iter().chain([output]);
-        Ok(CallToolResult::success(texts.map(ContentBlock::text).collect()))
+        Ok(CallToolResult::success(
+            texts.map(ContentBlock::text).collect(),
+        ))
     }
 }

@@ -39,7 +39,9 @@ pub const TOOLS: [Tool; 4] = [
             before and after it, and which become worse or better. A line that begins with FAIL names those that the fleet survives \
             only before. Call it before you write the change.",
         command: &["drill"],
-        takes: &["files", "old", "old_text", "new", "new_text", "rate", "slots", "backend", "set"],
+        takes: &[
+            "files", "old", "old_text", "new", "new_text", "rate", "slots", "backend", "set",
+        ],
         needs: &[&["old", "old_text"], &["new", "new_text"]],
         has_notes: false,
     },
@@ -125,7 +127,9 @@ impl Kind {
 
 impl Tool {
     fn taken(&self) -> impl Iterator<Item = (&'static str, Kind, &'static str)> {
-        ARGUMENTS.into_iter().filter(|(name, ..)| self.takes.contains(name))
+        ARGUMENTS
+            .into_iter()
+            .filter(|(name, ..)| self.takes.contains(name))
     }
 
     pub fn listed(&self) -> rmcp::model::Tool {
@@ -135,17 +139,26 @@ impl Tool {
             (name.to_owned(), schema)
         });
         let properties: JsonObject = properties.collect();
-        let required: Vec<_> =
-            self.needs.iter().filter(|any| any.len() == 1).map(|one| one[0]).collect();
+        let required: Vec<_> = self
+            .needs
+            .iter()
+            .filter(|any| any.len() == 1)
+            .map(|one| one[0])
+            .collect();
         let schema = json!({ "type": "object", "properties": properties, "required": required, "additionalProperties": false });
-        let hints = ToolAnnotations::new().read_only(!self.has_notes).open_world(false);
+        let hints = ToolAnnotations::new()
+            .read_only(!self.has_notes)
+            .open_world(false);
         rmcp::model::Tool::new(self.name, self.about, object(schema)).with_annotations(hints)
     }
 
     /// Those of the program. Texts become files in `folder`.
     pub fn arguments(&self, given: &JsonObject, folder: &Path) -> io::Result<Vec<String>> {
         let wrong = |problem: String| io::Error::other(format!("error: {problem}"));
-        if let Some(name) = given.keys().find(|name| !self.takes.contains(&name.as_str())) {
+        if let Some(name) = given
+            .keys()
+            .find(|name| !self.takes.contains(&name.as_str()))
+        {
             return Err(wrong(format!(
                 "unknown argument `{name}`; allowed: {}",
                 self.takes.join(", ")
@@ -155,7 +168,9 @@ impl Tool {
         for (name, kind, _) in self.taken() {
             // Some assistants fill in all arguments.
             let is_stated = |value: &&Value| !value.is_null() && *value != "";
-            let Some(value) = given.get(name).filter(is_stated) else { continue };
+            let Some(value) = given.get(name).filter(is_stated) else {
+                continue;
+            };
             let words = kind.words(value);
             for mut word in
                 words.ok_or_else(|| wrong(format!("`{name}` must be {}", kind.schema())))?
@@ -181,6 +196,10 @@ impl Tool {
             }
         }
         let command = self.command.iter().map(|word| (*word).to_owned());
-        Ok(command.chain(options).chain(["--".to_owned()]).chain(others).collect())
+        Ok(command
+            .chain(options)
+            .chain(["--".to_owned()])
+            .chain(others)
+            .collect())
     }
 }

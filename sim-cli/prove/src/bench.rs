@@ -79,9 +79,17 @@ pub fn free(number: usize) -> io::Result<SocketAddrV4> {
 /// Of the first load balancer in the simulation: the time between its health checks, or else between its looks at outliers, and
 /// when the first one comes [ns].
 pub fn timer(setup: &Setup) -> (Nanos, Nanos) {
-    let checks = setup.health.health_checks.map(|own| (own.interval_ns, Purpose::HealthChecks));
-    let looks = setup.health.outlier_ejection.map(|own| (own.interval_ns, Purpose::Ejection));
-    let own = checks.or(looks).filter(|(interval_ns, _)| *interval_ns <= WAITS_NS);
+    let checks = setup
+        .health
+        .health_checks
+        .map(|own| (own.interval_ns, Purpose::HealthChecks));
+    let looks = setup
+        .health
+        .outlier_ejection
+        .map(|own| (own.interval_ns, Purpose::Ejection));
+    let own = checks
+        .or(looks)
+        .filter(|(interval_ns, _)| *interval_ns <= WAITS_NS);
     own.map_or((1, 0), |(interval_ns, purpose)| {
         let phase = setup.node_stream(purpose, NodeId(0)).random::<f64>();
         (interval_ns, (phase * interval_ns as f64) as Nanos)
@@ -104,7 +112,9 @@ impl<'a> Bench<'a> {
         let address = |i: usize| Ipv4Addr::new(a, b, (i / PART) as u8, (i % PART) as u8 + 1);
         let groups = setup.groups.iter();
         let groups = groups.flat_map(|group| (0..group.count).map(move |_| group));
-        let states = groups.zip(0..).map(|(group, id)| Server::new(setup, group, ServerId(id)));
+        let states = groups
+            .zip(0..)
+            .map(|(group, id)| Server::new(setup, group, ServerId(id)));
         let mut bench = Self {
             setup,
             requests,
@@ -161,8 +171,14 @@ impl<'a> Bench<'a> {
             self.due.pop();
             self.happen(due, due_ns)?;
         }
-        let next_ns = self.due.peek().map_or(next_ns, |Reverse((due_ns, _))| next_ns.min(*due_ns));
-        for token in self.sockets.wait(next_ns.saturating_sub(now()).min(LOOKS_NS))? {
+        let next_ns = self
+            .due
+            .peek()
+            .map_or(next_ns, |Reverse((due_ns, _))| next_ns.min(*due_ns));
+        for token in self
+            .sockets
+            .wait(next_ns.saturating_sub(now()).min(LOOKS_NS))?
+        {
             self.ready(token, now())?;
         }
         Ok(())
@@ -175,7 +191,8 @@ impl<'a> Bench<'a> {
         let window = self.setup.window();
         let plan = self.setup.plan.servers.iter().enumerate();
         let quantum_ns = self.setup.ticks.quantum_ns;
-        self.due.extend(plan.map(|(i, own)| Reverse((own.quantum * quantum_ns, Due::Change(i)))));
+        self.due
+            .extend(plan.map(|(i, own)| Reverse((own.quantum * quantum_ns, Due::Change(i)))));
         let (mut next, mut counted) = (0, 0);
         while !stop.load(Relaxed) {
             while let Some(request) = self.requests.get(next).filter(|own| own.at_ns <= now()) {
@@ -190,7 +207,12 @@ impl<'a> Bench<'a> {
             if now() >= self.setup.limit_ns || now() >= window.end && has_ended() {
                 break;
             }
-            self.step(now, self.requests.get(next).map_or(Nanos::MAX, |request| request.at_ns))?;
+            self.step(
+                now,
+                self.requests
+                    .get(next)
+                    .map_or(Nanos::MAX, |request| request.at_ns),
+            )?;
         }
         Ok((self.finish(), begin))
     }
@@ -208,14 +230,19 @@ impl<'a> Bench<'a> {
     }
 
     fn send(&mut self, number: usize) -> io::Result<()> {
-        let Request { at_ns, node, key, .. } = self.requests[number];
+        let Request {
+            at_ns, node, key, ..
+        } = self.requests[number];
         let node = node as usize % self.balancers.len();
         if let Some(timeout_ns) = self.setup.workload.attempts.timeout_ns {
-            self.due.push(Reverse((at_ns + timeout_ns, Due::GiveUp(number))));
+            self.due
+                .push(Reverse((at_ns + timeout_ns, Due::GiveUp(number))));
         }
         let role = Role::Client(node, Some(number));
         let idle = std::iter::from_fn(|| self.idle[node].pop());
-        let idle = idle.into_iter().find(|token| self.sockets.get(*token).is_some());
+        let idle = idle
+            .into_iter()
+            .find(|token| self.sockets.get(*token).is_some());
         let token = match idle {
             Some(token) => token,
             None => self.sockets.add(connecting(self.balancers[node])?, role)?,
@@ -303,7 +330,8 @@ impl<'a> Bench<'a> {
             Change::Recover | Change::Open | Change::Join => {
                 drop(listener(&mut self.sockets));
                 self.gone[id].clear();
-                self.sockets.add(listening(self.servers[id])?, Role::Listener(id))?;
+                self.sockets
+                    .add(listening(self.servers[id])?, Role::Listener(id))?;
             }
             _ => {}
         }
@@ -312,9 +340,13 @@ impl<'a> Bench<'a> {
 
     /// Something has happened to a socket.
     fn ready(&mut self, token: Token, at_ns: Nanos) -> io::Result<()> {
-        let Some(socket) = self.sockets.get(token) else { return Ok(()) };
+        let Some(socket) = self.sockets.get(token) else {
+            return Ok(());
+        };
         if let Role::Listener(id) = socket.role {
-            return self.sockets.accept(token, Role::Server(id, self.states[id].life));
+            return self
+                .sockets
+                .accept(token, Role::Server(id, self.states[id].life));
         }
         let is_open = socket.exchange();
         while let Some(socket) = self.sockets.get(token)

@@ -2,15 +2,18 @@
 //!
 //! They get the requests of a simulation, at the same times and with the same work, and its accidents.
 
-#![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "nothing runs there"))]
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "nothing runs there")
+)]
 
+#[cfg(target_os = "linux")]
+mod bench; // all servers and clients of a run
 mod files; // copies of configurations
 #[cfg(target_os = "linux")]
 mod server; // one emulated server
 #[cfg(target_os = "linux")]
 mod sockets;
-#[cfg(target_os = "linux")]
-mod bench; // all servers and clients of a run
 #[cfg(target_os = "linux")]
 mod trial; // programs, each before a bench
 #[cfg(not(target_os = "linux"))]
@@ -119,7 +122,9 @@ impl Run {
 
 /// Of an ascending list; 0 if that is empty.
 fn p99_ms(sorted: &[Nanos]) -> f64 {
-    sorted.get(sorted.len() * 99 / 100).map_or(0.0, |ns| *ns as f64 / MILLISECOND as f64)
+    sorted
+        .get(sorted.len() * 99 / 100)
+        .map_or(0.0, |ns| *ns as f64 / MILLISECOND as f64)
 }
 
 /// What of a scenario cannot happen to emulated servers, if anything.
@@ -128,12 +133,18 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
     let tells =
         |own: &Planned<Change>| matches!(own.change, Change::Close | Change::Join | Change::Leave);
     let reasons = [
-        (!scenario.behind.is_empty(), "emulated servers call no other fleet"),
+        (
+            !scenario.behind.is_empty(),
+            "emulated servers call no other fleet",
+        ),
         (
             setup.groups.iter().any(|group| group.conduct.is_some()),
             "emulated servers have slots and a queue, and nothing else",
         ),
-        (scenario.workload.closed_loop.is_some(), "emulated clients do not wait for each other"),
+        (
+            scenario.workload.closed_loop.is_some(),
+            "emulated clients do not wait for each other",
+        ),
         (
             matches!(scenario.workload.arrivals, Arrivals::Trace(_)),
             "emulated clients need a rate, not a trace",
@@ -142,7 +153,10 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
             scenario.nodes_state_work(),
             "emulated servers know neither kinds of requests nor handshakes",
         ),
-        (scenario.under(0).zones != ZoneRule::All, "a copy of the file knows no zones"),
+        (
+            scenario.under(0).zones != ZoneRule::All,
+            "a copy of the file knows no zones",
+        ),
         (
             !setup.plan.nodes.is_empty(),
             "a copy has the file of a load balancer, not what sends clients to another one",
@@ -152,7 +166,10 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
             "a copy has the file of a load balancer, not what tells it that servers come and go",
         ),
     ];
-    reasons.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, reason)| Err(reason))
+    reasons
+        .into_iter()
+        .find(|(is_so, _)| *is_so)
+        .map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
 impl Trial {
@@ -165,7 +182,11 @@ impl Trial {
     ) -> Self {
         let scenario = scenario.under(0);
         let setup = Setup::new(&scenario, 0, replication);
-        Self { requests: requests(&scenario, &setup, trace), setup, lines }
+        Self {
+            requests: requests(&scenario, &setup, trace),
+            setup,
+            lines,
+        }
     }
 }
 
@@ -175,11 +196,19 @@ fn requests(scenario: &Scenario, setup: &Setup, trace: &[TraceRecord]) -> Vec<Re
     let traffic = (0..setup.nodes).map(|node| Traffic::new(setup, arrivals, NodeId(node)));
     let mut requests = Vec::new();
     for (node, mut traffic) in (0..).zip(traffic) {
-        let share = trace.iter().skip(node as usize).step_by(setup.nodes as usize);
+        let share = trace
+            .iter()
+            .skip(node as usize)
+            .step_by(setup.nodes as usize);
         share.for_each(|record| traffic.feed(*record));
         let mut arrivals = Vec::new();
         traffic.take_before(setup.limit_ns, &mut arrivals);
-        let own = |of: &Arrival| Request { at_ns: of.at_ns, node, demand: of.demand, key: of.key };
+        let own = |of: &Arrival| Request {
+            at_ns: of.at_ns,
+            node,
+            demand: of.demand,
+            key: of.key,
+        };
         requests.extend(arrivals.iter().map(own));
     }
     requests.sort_by_key(|request| (request.at_ns, request.node));

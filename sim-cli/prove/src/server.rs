@@ -64,7 +64,10 @@ impl<'a> Server<'a> {
             Change::Recover | Change::Open | Change::Join => self.lose(None),
             Change::Slow(slowdown) => self.slow = Some(slowdown),
             Change::Heal => self.slow = None,
-            Change::FailFast { share, passes_checks } => {
+            Change::FailFast {
+                share,
+                passes_checks,
+            } => {
                 self.failing = Some((share, passes_checks));
             }
             Change::Sound => self.failing = None,

@@ -53,7 +53,12 @@ impl<R: Copy> Sockets<R> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
         epoll::add(&epoll, &timer, EventData::new_u64(TIMER), EventFlags::IN)?;
-        Ok(Self { epoll, timer, places: Vec::new(), free: Vec::new() })
+        Ok(Self {
+            epoll,
+            timer,
+            places: Vec::new(),
+            free: Vec::new(),
+        })
     }
 
     pub fn add(&mut self, fd: OwnedFd, role: R) -> io::Result<Token> {
@@ -64,13 +69,22 @@ impl<R: Copy> Sockets<R> {
         let token = token(place, self.places[place].0);
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET;
         epoll::add(&self.epoll, &fd, EventData::new_u64(token.0), flags)?;
-        self.places[place].1 = Some(Socket { role, fd, unread: Vec::new(), unsent: Vec::new() });
+        self.places[place].1 = Some(Socket {
+            role,
+            fd,
+            unread: Vec::new(),
+            unsent: Vec::new(),
+        });
         Ok(token)
     }
 
     pub fn get(&mut self, token: Token) -> Option<&mut Socket<R>> {
         let (number, socket) = &mut self.places[token.place()];
-        if *number == token.number() { socket.as_mut() } else { None }
+        if *number == token.number() {
+            socket.as_mut()
+        } else {
+            None
+        }
     }
 
     /// Ends it, unless somebody keeps the result.
@@ -89,7 +103,9 @@ impl<R: Copy> Sockets<R> {
         let places = self.places.iter().enumerate();
         let meant = places
             .filter(|(_, (_, socket))| socket.as_ref().is_some_and(|socket| is_meant(socket.role)));
-        meant.map(|(place, (number, _))| token(place, *number)).collect()
+        meant
+            .map(|(place, (number, _))| token(place, *number))
+            .collect()
     }
 
     /// Accepts all connections that wait at a listener.
@@ -120,9 +136,18 @@ impl<R: Copy> Sockets<R> {
     /// Those to which something has happened; waits for that, but no longer than this, which is below a second [ns].
     pub fn wait(&mut self, longest_ns: Nanos) -> io::Result<Vec<Token>> {
         // 0 would switch it off.
-        let it_value = Timespec { tv_sec: 0, tv_nsec: longest_ns.max(1).cast_signed() };
-        let it_interval = Timespec { tv_sec: 0, tv_nsec: 0 };
-        let once = Itimerspec { it_interval, it_value };
+        let it_value = Timespec {
+            tv_sec: 0,
+            tv_nsec: longest_ns.max(1).cast_signed(),
+        };
+        let it_interval = Timespec {
+            tv_sec: 0,
+            tv_nsec: 0,
+        };
+        let once = Itimerspec {
+            it_interval,
+            it_value,
+        };
         timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
         let mut events: Vec<Event> = Vec::with_capacity(EVENTS);
         match epoll::wait(&self.epoll, spare_capacity(&mut events), None) {
@@ -157,7 +182,10 @@ impl<R> Socket<R> {
 
     /// The next whole head that has come, of a request or of an answer.
     pub fn head(&mut self) -> Option<String> {
-        let end = self.unread.windows(4).position(|four| four == b"\r\n\r\n")?;
+        let end = self
+            .unread
+            .windows(4)
+            .position(|four| four == b"\r\n\r\n")?;
         let head: Vec<u8> = self.unread.drain(..end + 4).collect();
         Some(String::from_utf8_lossy(&head).into_owned())
     }

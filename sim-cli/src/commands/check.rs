@@ -62,12 +62,23 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
 }
 
 fn sweep(plan: &Plan) -> String {
-    let Plan { file, replications, points, .. } = plan;
+    let Plan {
+        file,
+        replications,
+        points,
+        ..
+    } = plan;
     let [points, runs] = [(points.len() as u64, "point"), (plan.runs(), "run")]
         .map(|(count, noun)| number::counted(count, noun));
-    let at_least = if replications.targets.is_empty() { "" } else { " at least" };
+    let at_least = if replications.targets.is_empty() {
+        ""
+    } else {
+        " at least"
+    };
     let time = number::span(plan.time_s());
-    let axes = file.keys().map(|key| format!("  {} = {}\n", key.key, listed(&key.texts)));
+    let axes = file
+        .keys()
+        .map(|key| format!("  {} = {}\n", key.key, listed(&key.texts)));
     format!(
         "sweep {}: {points}, {runs}{at_least}, about {time} of one core\n{}",
         file.name,
@@ -76,7 +87,10 @@ fn sweep(plan: &Plan) -> String {
 }
 
 fn sweep_json(plan: &Plan) -> Value {
-    let axes = plan.file.keys().map(|key| (key.key.clone(), json!(key.texts)));
+    let axes = plan
+        .file
+        .keys()
+        .map(|key| (key.key.clone(), json!(key.texts)));
     json!({
         "kind": "sweep", "name": plan.file.name, "points": plan.points.len(), "runs": plan.runs(),
         "axes": axes.collect::<Map<_, _>>(),

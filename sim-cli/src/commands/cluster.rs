@@ -24,14 +24,21 @@ fn output(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program).args(arguments).output();
     let output = output.map_err(|error| format!("cannot start {program}: {error}; install it"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(text(&output.stderr))
+    }
 }
 
 impl<'a> Cluster<'a> {
     /// Without a namespace it is that of kubectl's context.
     pub fn new(namespace: Option<&str>, prometheus: &'a str) -> Result<Self, String> {
         let script = script(programs()[0], "", "");
-        let all = script.split("kubectl get ").skip(1).filter_map(|rest| rest.split(' ').next());
+        let all = script
+            .split("kubectl get ")
+            .skip(1)
+            .filter_map(|rest| rest.split(' ').next());
         let mut objects = Vec::new();
         for kinds in all {
             let namespace = namespace.into_iter().flat_map(|name| ["--namespace", name]);
@@ -49,21 +56,39 @@ impl<'a> Cluster<'a> {
             fleets.ok_or("kubectl finds no Deployment: name its namespace, --namespace shop")?;
         let namespace = yaml::read(&objects, |lists| {
             let first = lists.iter().find_map(|list| list.items("items").next());
-            first.map_or("", |first| first.text_of("metadata.namespace")).to_owned()
+            first
+                .map_or("", |first| first.text_of("metadata.namespace"))
+                .to_owned()
         })?;
         let deployments = fleets.into_iter().map(|fleet| fleet.name).collect();
-        Ok(Self { prometheus, namespace, objects, deployments })
+        Ok(Self {
+            prometheus,
+            namespace,
+            objects,
+            deployments,
+        })
     }
 
     /// The answer, and whether it has any series.
     fn ask(&self, query: &str) -> Result<(String, bool), String> {
         let url = format!("{}/api/v1/query", self.prometheus.trim_end_matches('/'));
         let query = format!("query={query}");
-        let arguments = ["-sSGL", "--max-time", WAIT_S, "--data-urlencode", &query, "--url", &url];
+        let arguments = [
+            "-sSGL",
+            "--max-time",
+            WAIT_S,
+            "--data-urlencode",
+            &query,
+            "--url",
+            &url,
+        ];
         let wrong = |problem: &str| format!("--prometheus: {problem}");
         let text = output("curl", &arguments).map_err(|error| wrong(&error))?;
         let answer: Value = serde_json::from_str(&text).unwrap_or_default();
-        match (answer["data"]["result"].as_array(), answer["error"].as_str()) {
+        match (
+            answer["data"]["result"].as_array(),
+            answer["error"].as_str(),
+        ) {
             (Some(series), _) => Ok((text, !series.is_empty())),
             (_, Some(error)) => Err(wrong(error)),
             _ => Err(wrong(&format!(
@@ -85,8 +110,9 @@ impl<'a> Cluster<'a> {
         };
         'programs: for program in programs() {
             let script = script(program, name, &self.namespace);
-            let asked =
-                script.lines().filter_map(|line| line.strip_prefix("ask '")?.split_once("' > "));
+            let asked = script
+                .lines()
+                .filter_map(|line| line.strip_prefix("ask '")?.split_once("' > "));
             let mut files = Files::default();
             for (number, (query, file)) in asked.enumerate() {
                 let (answer, has_series) = self.ask(query)?;

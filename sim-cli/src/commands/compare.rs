@@ -62,7 +62,11 @@ pub struct CompareArgs {
 
 /// Here a folder of results goes before a sample.
 fn find(named: PathBuf) -> Result<PathBuf, String> {
-    if named.is_dir() { Ok(named) } else { scenario::find(named, &[SCENARIOS, SWEEPS]) }
+    if named.is_dir() {
+        Ok(named)
+    } else {
+        scenario::find(named, &[SCENARIOS, SWEEPS])
+    }
 }
 
 fn parse_times(text: &str) -> Result<f64, String> {
@@ -77,13 +81,18 @@ fn check_known(by: &str, scenario: &Scenario) -> Result<(), Failure> {
     if guesses.is_empty() || Amount::of(by).is_none() {
         return Ok(());
     }
-    let asked = guesses.iter().map(|guess| format!("\n  {guess}: {}", guess.ask));
+    let asked = guesses
+        .iter()
+        .map(|guess| format!("\n  {guess}: {}", guess.ask));
     let asked = asked.collect::<String>();
     Err(format!("it is a guess how busy the servers are{asked}").into())
 }
 
 fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<Judge>, String> {
-    args.metric.iter().map(|name| judge_named(name, scenario)).collect()
+    args.metric
+        .iter()
+        .map(|name| judge_named(name, scenario))
+        .collect()
 }
 
 pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
@@ -95,14 +104,29 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
                 let problem = "--set and --traffic are for a file: these results are there already";
                 return Err(problem.to_owned().into());
             }
-            (folder::read(folders, custom_policies()).map_err(failed)?, None)
+            (
+                folder::read(folders, custom_policies()).map_err(failed)?,
+                None,
+            )
         }
         [file] => simulated(args, file).map(|(results, planned)| (results, Some(planned)))?,
-        _ => return Err("name one file, or folders with the runs of one sweep".to_owned().into()),
+        _ => {
+            return Err("name one file, or folders with the runs of one sweep"
+                .to_owned()
+                .into());
+        }
     };
     let named = judges(args, &results.points[0].scenario)?;
-    let judges = if named.is_empty() { vec![judge_of(&results, &results.metrics)] } else { named };
-    let by = args.by.as_deref().and_then(|by| by.split('=').next()).map(with_policy);
+    let judges = if named.is_empty() {
+        vec![judge_of(&results, &results.metrics)]
+    } else {
+        named
+    };
+    let by = args
+        .by
+        .as_deref()
+        .and_then(|by| by.split('=').next())
+        .map(with_policy);
     let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC.to_owned()));
     let by = key(&results, by.as_deref())?;
     check_known(by, &results.points[0].scenario)?;
@@ -116,7 +140,13 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
         in_overload = reserve::in_overload(&task, &results, by)?;
         if !is_sweep(&given.text) {
             let (set, threads, earlier) = (&args.set[..], args.threads, EarlierRuns::default());
-            let drilled = Drilled { given, set, threads, is_quiet: args.json, earlier };
+            let drilled = Drilled {
+                given,
+                set,
+                threads,
+                is_quiet: args.json,
+                earlier,
+            };
             for setting in &mut comparisons[0].settings {
                 setting.reserve = reserve::of_servers(&drilled, by, setting)?;
             }
@@ -125,7 +155,10 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
     let is_calm = results.points.iter().all(|point| point.scenario.is_calm());
     let calm = if is_calm { summary::CALM } else { "" };
     if let Some(html) = &args.html {
-        let notes = results.scenario().map(|_| summary::notes(&results, &[])).unwrap_or_default();
+        let notes = results
+            .scenario()
+            .map(|_| summary::notes(&results, &[]))
+            .unwrap_or_default();
         let notes = notes + &comparisons[0].reserves() + &in_overload + calm;
         report::write(html, &results, &notes, judges[0], Some(by), None)?;
     }
@@ -134,7 +167,9 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
         let object = json!({ "by": by, "confidence": CONFIDENCE, "metrics": metrics });
         return print(&format!("{object}\n"));
     }
-    let texts = comparisons.iter().map(|comparison| comparison.text(usize::MAX, true));
+    let texts = comparisons
+        .iter()
+        .map(|comparison| comparison.text(usize::MAX, true));
     let text = texts.collect::<String>() + &in_overload + calm;
     let legend = if text.contains('±') { LEGEND } else { "" };
     print(&(text + legend))
@@ -142,7 +177,13 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
 
 /// Simulates a scenario or a sweep file.
 fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given)), Failure> {
-    let CompareArgs { by, traffic, set, threads, .. } = args;
+    let CompareArgs {
+        by,
+        traffic,
+        set,
+        threads,
+        ..
+    } = args;
     let given = Given::new(file.to_owned())?;
     let is_sweep = is_sweep(&given.text);
     let by = by.as_deref();
@@ -159,19 +200,23 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
         (Some((key, values)), _) => {
             // After the values of `policy.nginx.max_fails`, `policy=nginx` would undo them.
             let start = |set: &str| with_policy(set) + ".";
-            let (before, after): (Vec<_>, Vec<_>) =
-                set.iter().cloned().partition(|(set, _)| with_policy(key).starts_with(&start(set)));
-            planned_sweep(Path::new("--by"), &sweep_over(file, &before, key, values), &after)?
+            let (before, after): (Vec<_>, Vec<_>) = set
+                .iter()
+                .cloned()
+                .partition(|(set, _)| with_policy(key).starts_with(&start(set)));
+            planned_sweep(
+                Path::new("--by"),
+                &sweep_over(file, &before, key, values),
+                &after,
+            )?
         }
         _ if is_sweep => planned_sweep(file, &given.text, set)?,
         _ if !traffic.is_empty() => with_traffic(&given.plan(set)?, traffic)?,
         _ => given.plan(set)?,
     };
-    let key = by.and_then(|by| by.split('=').next()).unwrap_or(if traffic.is_empty() {
-        POLICY
-    } else {
-        TRAFFIC
-    });
+    let key = by
+        .and_then(|by| by.split('=').next())
+        .unwrap_or(if traffic.is_empty() { POLICY } else { TRAFFIC });
     check_known(key, &plan.subjects[0].scenario)?;
     judges(args, &plan.subjects[0].scenario)?;
     let executor = Executor::new(*threads);
@@ -185,7 +230,12 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
 
 /// The planned scenario, and the same with so many times its load.
 fn with_traffic(
-    Plan { subjects, inputs, path, .. }: &Plan,
+    Plan {
+        subjects,
+        inputs,
+        path,
+        ..
+    }: &Plan,
     traffic: &[f64],
 ) -> Result<Plan, Failure> {
     let scenario = |times: &f64| {
@@ -195,8 +245,14 @@ fn with_traffic(
         let wrong = wrong.map(|errors| format!("--traffic {times}x: {}", errors[0]));
         wrong.map_or(Ok((format!("{times}x"), scenario)), Err)
     };
-    let others = traffic.iter().filter(|times| (**times - 1.0).abs() > f64::EPSILON);
-    let scenarios = [1.0].iter().chain(others).map(scenario).collect::<Result<_, _>>()?;
+    let others = traffic
+        .iter()
+        .filter(|times| (**times - 1.0).abs() > f64::EPSILON);
+    let scenarios = [1.0]
+        .iter()
+        .chain(others)
+        .map(scenario)
+        .collect::<Result<_, _>>()?;
     let plan = Plan::of_scenarios(TRAFFIC, scenarios, inputs.clone(), path);
     plan.map_err(|errors| errors[0].to_string().into())
 }
@@ -207,9 +263,17 @@ fn sweep_over(base: &Path, settings: &Overrides, key: &str, values: &str) -> Str
     // Words and times need no quotes.
     let word = |word: &str| toml::Value::from(word.trim()).to_string();
     let words = || values.split(',').map(word).collect::<Vec<_>>().join(", ");
-    let values = if is_toml(values) { values.to_owned() } else { words() };
+    let values = if is_toml(values) {
+        values.to_owned()
+    } else {
+        words()
+    };
     let setting = |(key, value): &(String, String)| {
-        let value = if is_toml(value) { value.clone() } else { word(value) };
+        let value = if is_toml(value) {
+            value.clone()
+        } else {
+            word(value)
+        };
         format!("\"{key}\" = {value}\n")
     };
     let settings = settings.iter().map(setting).collect::<String>();

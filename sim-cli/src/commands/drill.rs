@@ -126,13 +126,20 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
     };
     let (text, fails) = match args.cluster.as_deref().zip(args.prometheus.as_deref()) {
         Some(("", _)) if args.html.is_some() || args.against.is_some() => {
-            return Err("--html and --against are for one Deployment: --cluster NAME"
-                .to_owned()
-                .into());
+            return Err(
+                "--html and --against are for one Deployment: --cluster NAME"
+                    .to_owned()
+                    .into(),
+            );
         }
-        Some(("", prometheus)) => {
-            (all(args, &Cluster::new(args.namespace.as_deref(), prometheus)?, &drilled)?, false)
-        }
+        Some(("", prometheus)) => (
+            all(
+                args,
+                &Cluster::new(args.namespace.as_deref(), prometheus)?,
+                &drilled,
+            )?,
+            false,
+        ),
         None if let Some(old) = args.against.as_deref().filter(|old| !is_scenario(old)) => {
             let [(old, before, kept), (new, after, source)] = changed(args, old)?;
             let unread = unread([&kept, &source]);
@@ -169,8 +176,13 @@ fn deployment(
     cluster: &Cluster<'_>,
     name: &str,
 ) -> Result<Result<(Given, Source), String>, String> {
-    let known = Known { backend: Some(name.to_owned()), ..args.reading.known() };
-    Ok(cluster.files(name)?.and_then(|files| imported(files, &known)))
+    let known = Known {
+        backend: Some(name.to_owned()),
+        ..args.reading.known()
+    };
+    Ok(cluster
+        .files(name)?
+        .and_then(|files| imported(files, &known)))
 }
 
 /// What hurts each Deployment most, and what helps; the worst first.
@@ -186,29 +198,46 @@ fn all<'a>(
                 let drilled = drilled(given);
                 let told = |text: &str| drilled.tell(&format!("{name}: {text}"));
                 let drill = drilled.with_fleet(|fleet| {
-                    let guesses = drill::guesses(fleet).into_iter().map(|own| (own, Vec::new()));
-                    Ok(Drill { guesses: guesses.collect(), ..drill::advice(fleet, &told)? })
+                    let guesses = drill::guesses(fleet)
+                        .into_iter()
+                        .map(|own| (own, Vec::new()));
+                    Ok(Drill {
+                        guesses: guesses.collect(),
+                        ..drill::advice(fleet, &told)?
+                    })
                 })?;
                 found.push((name, drill));
             }
             Err(problem) => left_out.push((name, problem)),
         }
     }
-    let harm =
-        |drill: &Drill| drill.hurting().next().map(|row| drill.objective.harm(&row.points[0]));
+    let harm = |drill: &Drill| {
+        drill
+            .hurting()
+            .next()
+            .map(|row| drill.objective.harm(&row.points[0]))
+    };
     found.sort_by(|(_, a), (_, b)| harm(b).unwrap_or(-1.0).total_cmp(&harm(a).unwrap_or(-1.0)));
     if args.json {
-        let found =
-            found.iter().map(|(name, own)| json!({ "name": name, "drill": json::json(own) }));
-        let left_out = left_out.iter().map(|(name, why)| json!({ "name": name, "why": why }));
+        let found = found
+            .iter()
+            .map(|(name, own)| json!({ "name": name, "drill": json::json(own) }));
+        let left_out = left_out
+            .iter()
+            .map(|(name, why)| json!({ "name": name, "why": why }));
         let [found, left_out]: [Vec<_>; 2] = [found.collect(), left_out.collect()];
-        return Ok(format!("{}\n", json!({ "deployments": found, "left_out": left_out })));
+        return Ok(format!(
+            "{}\n",
+            json!({ "deployments": found, "left_out": left_out })
+        ));
     }
     let found = found.iter().map(|(name, drill)| {
         let guessed = text::careful(drill.guesses.iter().map(|(guess, _)| guess));
         (*name, summary::accident(drill) + &guessed)
     });
-    let left_out = left_out.into_iter().map(|(name, why)| (name, format!("Left out: {why}.")));
+    let left_out = left_out
+        .into_iter()
+        .map(|(name, why)| (name, format!("Left out: {why}.")));
     let all = found
         .chain(left_out)
         .map(|(name, text)| format!("{name}\n  {}\n\n", text.trim_end().replace('\n', "\n  ")));
@@ -228,7 +257,10 @@ fn opened(args: &DrillArgs) -> Result<(Given, Source), String> {
             Ok((Given::find(file, &[SCENARIOS, SWEEPS])?, Source::default()))
         }
         files => {
-            if let Some(file) = files.iter().find(|file| file.is_file() && is_scenario(file)) {
+            if let Some(file) = files
+                .iter()
+                .find(|file| file.is_file() && is_scenario(file))
+            {
                 let help = "drill it alone, or the logs and the configuration without it";
                 return Err(format!("{} is a scenario: {help}", file.display()));
             }
@@ -240,8 +272,15 @@ fn opened(args: &DrillArgs) -> Result<(Given, Source), String> {
 /// The fleet with the configuration `old` in place of its last one, and as it is; each with the name of that file.
 fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2], String> {
     let name = |file: &Path| file.display().to_string();
-    let is_imported = !args.files.iter().any(|file| is_scenario(file) && file.is_file());
-    let files = if is_imported { import::opened(&args.files)? } else { Files::default() };
+    let is_imported = !args
+        .files
+        .iter()
+        .any(|file| is_scenario(file) && file.is_file());
+    let files = if is_imported {
+        import::opened(&args.files)?
+    } else {
+        Files::default()
+    };
     let Some((new, _)) = files.texts.last().cloned() else {
         let help = "compare two whole configurations or two scenarios";
         let old = old.display();
@@ -252,7 +291,10 @@ fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2],
     let others = args.files.iter().filter(|file| name(file) != new).cloned();
     let before = import::opened(&others.chain([old.to_owned()]).collect::<Vec<_>>())?;
     if before.texts.len() < files.texts.len() {
-        return Err(format!("--against {} is no configuration that lbsim knows", old.display()));
+        return Err(format!(
+            "--against {} is no configuration that lbsim knows",
+            old.display()
+        ));
     }
     let (before, kept) = imported(before, &args.reading.known())?;
     let (after, source) = imported(files, &args.reading.known().after(&kept.imported))?;
@@ -262,20 +304,34 @@ fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2],
 /// Lists the changed lines that have no effect on the simulation, by number and directive name.
 /// Their values are never printed: these are the lines that hold passwords and tokens.
 fn unread([old, new]: [&Source; 2]) -> String {
-    let (Some(before), Some(after)) = (&old.file, &new.file) else { return String::new() };
+    let (Some(before), Some(after)) = (&old.file, &new.file) else {
+        return String::new();
+    };
     let is_same = old.imported.settings == new.imported.settings;
-    let changed = [(after, before), (before, after)].into_iter().flat_map(|(file, other)| {
-        let numbers = file.lines_not_in(other).into_iter();
-        numbers.filter(move |number| is_same || file.ignores(*number)).map(|number| {
-            let name = file.directive_name(number).map(|name| format!(": {name}"));
-            format!("  line {number} of {}{}\n", file.name, name.unwrap_or_default())
-        })
-    });
+    let changed = [(after, before), (before, after)]
+        .into_iter()
+        .flat_map(|(file, other)| {
+            let numbers = file.lines_not_in(other).into_iter();
+            numbers
+                .filter(move |number| is_same || file.ignores(*number))
+                .map(|number| {
+                    let name = file.directive_name(number).map(|name| format!(": {name}"));
+                    format!(
+                        "  line {number} of {}{}\n",
+                        file.name,
+                        name.unwrap_or_default()
+                    )
+                })
+        });
     let changed: Vec<String> = changed.take(UNREAD_MAX + 1).collect();
     if changed.is_empty() {
         return String::new();
     }
-    let more = if changed.len() > UNREAD_MAX { "  and more\n" } else { "" };
+    let more = if changed.len() > UNREAD_MAX {
+        "  and more\n"
+    } else {
+        ""
+    };
     let lines = changed[..changed.len().min(UNREAD_MAX)].concat();
     format!(
         "lbsim does not simulate these changed lines. Review them yourself; values are not shown:\n\
@@ -286,7 +342,10 @@ fn unread([old, new]: [&Source; 2]) -> String {
 /// Whether a file is neither a log nor a configuration. A pipe cannot be read twice, and what is no file may be a sample.
 fn is_scenario(file: &Path) -> bool {
     let is_short = fs::metadata(file).is_ok_and(|own| own.is_file() && own.len() < SCENARIO_MAX);
-    let text = is_short.then(|| fs::read_to_string(file).ok()).flatten().unwrap_or_default();
+    let text = is_short
+        .then(|| fs::read_to_string(file).ok())
+        .flatten()
+        .unwrap_or_default();
     // Traefik's files may be TOML too.
     let is_toml = file.extension().is_some_and(|end| end == "toml") && !has_any(&text, &["http"]);
     !file.is_file() || is_toml || has_any(&text, &["servers"])
@@ -302,16 +361,37 @@ fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> 
             import::write(requests, &folder.path().join(REQUESTS)).map(|()| REQUESTS.to_owned())
         }),
     )?;
-    let name = imported.settings.get("name").and_then(toml::Value::as_str).unwrap_or_default();
+    let name = imported
+        .settings
+        .get("name")
+        .and_then(toml::Value::as_str)
+        .unwrap_or_default();
     // Lines for a chain are of several files.
     let only = texts.pop().filter(|_| texts.is_empty());
     let file = only.and_then(|(file, text)| Configured::new(file, &text, name));
     let open = imported.open.iter().map(|line| format!("to check: {line}"));
-    let notes = imported.found.iter().cloned().chain(open).map(|line| format!("  {line}\n"));
+    let notes = imported
+        .found
+        .iter()
+        .cloned()
+        .chain(open)
+        .map(|line| format!("  {line}\n"));
     let notes = format!("\nread from your files\n{}", notes.collect::<String>());
     let (text, traces) = (imported.scenario(), lbsim_answers::traces());
-    let given = Given { file: folder.path().join(IMPORTED), text, traces };
-    Ok((given, Source { file, imported, notes, _folder: Some(folder) }))
+    let given = Given {
+        file: folder.path().join(IMPORTED),
+        text,
+        traces,
+    };
+    Ok((
+        given,
+        Source {
+            file,
+            imported,
+            notes,
+            _folder: Some(folder),
+        },
+    ))
 }
 
 impl Drilled<'_> {
@@ -324,7 +404,10 @@ impl Drilled<'_> {
     }
 
     pub fn plan(&self, scenarios: Vec<(String, Scenario)>) -> Result<Plan, Failure> {
-        let inputs = Inputs { scenario: self.given.text.clone(), ..Inputs::default() };
+        let inputs = Inputs {
+            scenario: self.given.text.clone(),
+            ..Inputs::default()
+        };
         let plan = Plan::of_scenarios("accident", scenarios, inputs, &self.given.file);
         plan.map_err(|errors| self.given.wrong(&errors))
     }
@@ -333,7 +416,10 @@ impl Drilled<'_> {
         let executor = Executor::new(self.threads);
         let traces = |config: &TraceConfig| self.given.trace(config);
         let whole = Task::whole(plan, &executor, &traces);
-        let task = Task { earlier: Some(&self.earlier), ..whole };
+        let task = Task {
+            earlier: Some(&self.earlier),
+            ..whole
+        };
         Ok(simulate(&task, self.is_quiet)?.results(plan))
     }
 
@@ -355,7 +441,10 @@ impl Drilled<'_> {
             let results = self.simulate(&self.plan(scenarios)?)?;
             let left_s = LEFT * begin.elapsed().as_secs_f64();
             if is_first.replace(false) && !self.is_quiet && left_s > LONG_S {
-                say(format_args!("this takes about {} more", number::span(left_s)));
+                say(format_args!(
+                    "this takes about {} more",
+                    number::span(left_s)
+                ));
             }
             Ok(results)
         };
@@ -372,9 +461,15 @@ impl Drilled<'_> {
     ) -> Result<(String, bool), Failure> {
         let must = self.must(fleet)?;
         let told = |text: &str| self.tell(text);
-        let drill = Drill { file: source.file.clone(), ..drill::drill(fleet, &told)? };
-        let failed =
-            drill.broken(0).into_iter().filter(|row| must.contains(row)).collect::<Vec<_>>();
+        let drill = Drill {
+            file: source.file.clone(),
+            ..drill::drill(fleet, &told)?
+        };
+        let failed = drill
+            .broken(0)
+            .into_iter()
+            .filter(|row| must.contains(row))
+            .collect::<Vec<_>>();
         if let Some(html) = html {
             let film = |scenario: &Scenario| self.given.film(scenario, self.threads);
             report::write_drill(html, &drill, fleet, &self.given.text, &film)?;
@@ -391,7 +486,10 @@ impl Drilled<'_> {
                 let file = source.file.as_ref().map_or(system.file, |file| &file.name);
                 let (first, scenario) = match &*source.notes {
                     "" => ("", self.name()),
-                    _ => ("after `lbsim import ... > fleet.toml`, ", "fleet.toml".to_owned()),
+                    _ => (
+                        "after `lbsim import ... > fleet.toml`, ",
+                        "fleet.toml".to_owned(),
+                    ),
                 };
                 let title = system.title;
                 format!("{first}`lbsim prove {scenario} {file}` tries it on your own {title}\n")
@@ -403,7 +501,10 @@ impl Drilled<'_> {
 
     /// Numbers of the accidents that `[drill]` names.
     fn must(&self, fleet: &Fleet<'_>) -> Result<Vec<usize>, Failure> {
-        let names = fleet.accidents.iter().map(|accident| accident.name.as_str());
+        let names = fleet
+            .accidents
+            .iter()
+            .map(|accident| accident.name.as_str());
         let names: Vec<&str> = names.collect();
         let number = |name: &String| {
             let found = names.iter().position(|known| known == name);
@@ -411,7 +512,10 @@ impl Drilled<'_> {
                 let error =
                     ConfigError::new("drill.must", format!("there is no accident `{name}` here"));
                 let fix = did_you_mean(name, &names);
-                self.given.wrong(&[ConfigError { fix, ..error.allowed(names.join("; ")) }])
+                self.given.wrong(&[ConfigError {
+                    fix,
+                    ..error.allowed(names.join("; "))
+                }])
             })
         };
         fleet.scenario.drill.must.iter().map(number).collect()
@@ -434,7 +538,10 @@ impl Drilled<'_> {
         self.must(&after)?;
         let (objective, differences) = drill::against([&before, &after])?;
         let fails = differences.iter().any(Difference::fails);
-        let set: Vec<String> = set.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let set: Vec<String> = set
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
         let with = if set.is_empty() { "" } else { " with " };
         let names = [old_name, name + with + &set.join(", ")];
         let table = unread.to_owned() + &text::differences(&names, &objective, &differences);
@@ -452,7 +559,9 @@ impl Drilled<'_> {
 }
 
 fn end(drill: &Drill, failed: &[usize], html: Option<&Path>) -> String {
-    let names = failed.iter().map(|row| drill.rows[*row].accident.name.as_str());
+    let names = failed
+        .iter()
+        .map(|row| drill.rows[*row].accident.name.as_str());
     let names = names.collect::<Vec<_>>().join("; ");
     let failed = if names.is_empty() {
         String::new()

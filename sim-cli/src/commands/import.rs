@@ -65,7 +65,10 @@ impl Reading {
 }
 
 fn parse_share(text: &str) -> Result<f64, String> {
-    let share = text.parse().ok().filter(|share| (0.0..=1.0).contains(share));
+    let share = text
+        .parse()
+        .ok()
+        .filter(|share| (0.0..=1.0).contains(share));
     share.ok_or_else(|| "write a number from 0 to 1".to_owned())
 }
 
@@ -80,10 +83,16 @@ pub fn import(args: &ImportArgs) -> Result<ExitCode, Failure> {
         Some(&mut |requests| save(requests, args.requests.clone())),
     )?;
     imported.found.iter().for_each(say);
-    imported.open.iter().for_each(|line| say(format_args!("to check: {line}")));
+    imported
+        .open
+        .iter()
+        .for_each(|line| say(format_args!("to check: {line}")));
     for (key, ask) in &imported.guessed {
         // As `--set` takes it.
-        say(format_args!("{} is a guess: {ask}", imported.key(key).replace(".N.", ".0.")));
+        say(format_args!(
+            "{} is a guess: {ask}",
+            imported.key(key).replace(".N.", ".0.")
+        ));
     }
     print(&imported.scenario())
 }
@@ -108,22 +117,39 @@ fn check(requests: &Path) -> Result<(), String> {
 fn open(file: &Path) -> Result<Input, String> {
     if file == Path::new("-") {
         let bytes = with_progress(io::stdin(), None);
-        return Ok(Input { name: "standard input".to_owned(), bytes });
+        return Ok(Input {
+            name: "standard input".to_owned(),
+            bytes,
+        });
     }
     let name = file.display().to_string();
     let bytes = File::open(file).map_err(|error| format!("{name}: {error}"))?;
-    let length = bytes.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len());
-    Ok(Input { name, bytes: with_progress(bytes, length) })
+    let length = bytes
+        .metadata()
+        .ok()
+        .filter(fs::Metadata::is_file)
+        .map(|file| file.len());
+    Ok(Input {
+        name,
+        bytes: with_progress(bytes, length),
+    })
 }
 
 /// Shows how much of a file has been read, if standard error is a terminal. `length`: that of the file [bytes], if it has one.
 fn with_progress(source: impl Read + Send + Sync + 'static, length: Option<u64>) -> Source {
     let (bar, template) = match length {
-        Some(length) => (ProgressBar::new(length), "{bar:30} {percent}%  {bytes} read, {eta} left"),
+        Some(length) => (
+            ProgressBar::new(length),
+            "{bar:30} {percent}%  {bytes} read, {eta} left",
+        ),
         None => (ProgressBar::no_length(), "{bytes} read"),
     };
     let style = ProgressStyle::with_template(template).expect("a template");
-    Box::new(bar.with_finish(ProgressFinish::AndClear).with_style(style).wrap_read(source))
+    Box::new(
+        bar.with_finish(ProgressFinish::AndClear)
+            .with_style(style)
+            .wrap_read(source),
+    )
 }
 
 /// Writes the requests of logs to a file, and returns its path as the scenario names it. Its usual name is that of its content, so that
@@ -134,10 +160,15 @@ fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, Stri
     if own {
         check(path)?;
     } else if path.exists() {
-        say(format_args!("{} is replaced: scenarios that name it change", path.display()));
+        say(format_args!(
+            "{} is replaced: scenarios that name it change",
+            path.display()
+        ));
     }
     write(requests, path)?;
-    let absolute = std::path::absolute(path).ok().filter(|_| is_written_elsewhere());
+    let absolute = std::path::absolute(path)
+        .ok()
+        .filter(|_| is_written_elsewhere());
     Ok(absolute.as_deref().unwrap_or(path).display().to_string())
 }
 
@@ -153,7 +184,9 @@ fn is_written_elsewhere() -> bool {
     use std::os::fd::AsFd;
     use std::os::unix::fs::MetadataExt;
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
-    let Ok(output) = output.and_then(|output| output.metadata()) else { return false };
+    let Ok(output) = output.and_then(|output| output.metadata()) else {
+        return false;
+    };
     let is_output = |file: fs::Metadata| (file.dev(), file.ino()) == (output.dev(), output.ino());
     let mut here = fs::read_dir(".").into_iter().flatten().flatten();
     output.is_file() && !here.any(|entry| fs::metadata(entry.path()).is_ok_and(is_output))

@@ -53,14 +53,27 @@ pub fn list(args: &ListArgs) -> Result<ExitCode, Failure> {
     let word = args.word.as_deref().unwrap_or_default();
     let (start, found) = find(args.topic, word);
     if !found.is_empty() {
-        return print(&if word.is_empty() { start + &found } else { found });
+        return print(&if word.is_empty() {
+            start + &found
+        } else {
+            found
+        });
     }
-    let others = Topic::value_variants().iter().filter(|topic| !find(**topic, word).1.is_empty());
+    let others = Topic::value_variants()
+        .iter()
+        .filter(|topic| !find(**topic, word).1.is_empty());
     let others = others.filter_map(|topic| {
-        Some(format!("`lbsim list {} {word}`", topic.to_possible_value()?.get_name()))
+        Some(format!(
+            "`lbsim list {} {word}`",
+            topic.to_possible_value()?.get_name()
+        ))
     });
     let others = others.collect::<Vec<_>>().join(" or ");
-    let other = if others.is_empty() { others } else { format!(": try {others}") };
+    let other = if others.is_empty() {
+        others
+    } else {
+        format!(": try {others}")
+    };
     Err(format!("this list has nothing about `{word}`{other}").into())
 }
 
@@ -68,14 +81,21 @@ pub fn list(args: &ListArgs) -> Result<ExitCode, Failure> {
 fn find(topic: Topic, word: &str) -> (String, String) {
     let (start, entries) = entries(topic);
     // The list has `servers.N.count` for `servers.0.count`.
-    let part =
-        |part: &str| if part.parse::<u32>().is_ok() { "n".to_owned() } else { part.to_lowercase() };
+    let part = |part: &str| {
+        if part.parse::<u32>().is_ok() {
+            "n".to_owned()
+        } else {
+            part.to_lowercase()
+        }
+    };
     let word = word.split('.').map(part);
     let word = word.collect::<Vec<_>>().join(".");
     let has_word = |text: &String| text.to_lowercase().contains(&word);
     let named = entries.iter().any(|(name, _)| has_word(name));
     // A heading has no name, and says nothing without its entries.
-    let entries = entries.iter().filter(|(name, _)| word.is_empty() || !name.is_empty());
+    let entries = entries
+        .iter()
+        .filter(|(name, _)| word.is_empty() || !name.is_empty());
     let found = entries.filter(|(name, text)| has_word(if named { name } else { text }));
     let found = found.map(|(_, text)| text.as_str()).collect();
     (start, found)
@@ -85,12 +105,21 @@ fn find(topic: Topic, word: &str) -> (String, String) {
 fn entries(topic: Topic) -> (String, Vec<Entry>) {
     let entries = match topic {
         Topic::Samples => {
-            let scenarios = files::questions().into_iter().flat_map(|(question, samples)| {
-                headed(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
-            });
-            let sweeps = headed("\nlbsim sweep NAME\n".to_owned(), SWEEPS, files::samples(SWEEPS));
+            let scenarios = files::questions()
+                .into_iter()
+                .flat_map(|(question, samples)| {
+                    headed(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
+                });
+            let sweeps = headed(
+                "\nlbsim sweep NAME\n".to_owned(),
+                SWEEPS,
+                files::samples(SWEEPS),
+            );
             let first = (String::new(), "lbsim run NAME\n".to_owned());
-            std::iter::once(first).chain(scenarios).chain(sweeps).collect()
+            std::iter::once(first)
+                .chain(scenarios)
+                .chain(sweeps)
+                .collect()
         }
         Topic::Keys => {
             let custom = lbsim_answers::policies().filter(|p| matches!(p, PolicyConfig::Custom(_)));
@@ -111,13 +140,17 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
         Topic::Presets => return (PRESETS_USE.to_owned(), PRESETS.iter().map(preset).collect()),
         Topic::Faults => {
             let fault = |name: &&str| {
-                let keys: String =
-                    keys(&KEYS, &format!("faults.N.{name}.")).map(|(_, text)| text).collect();
+                let keys: String = keys(&KEYS, &format!("faults.N.{name}."))
+                    .map(|(_, text)| text)
+                    .collect();
                 ((*name).to_owned(), format!("\n{name}\n{keys}"))
             };
             let common = keys(&KEYS, "faults.N.").filter(|(name, _)| !name.contains('.'));
             let common: String = common.map(|(_, text)| text).collect();
-            return (format!("[[faults]]\n{common}"), FaultKind::WORDS.iter().map(fault).collect());
+            return (
+                format!("[[faults]]\n{common}"),
+                FaultKind::WORDS.iter().map(fault).collect(),
+            );
         }
         Topic::Metrics => METRICS.iter().map(metric).collect(),
     };
@@ -126,19 +159,31 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
 
 /// A heading, and what each of these samples of a folder shows.
 fn headed(heading: String, folder: &str, samples: impl Iterator<Item = Sample>) -> Vec<Entry> {
-    let width = files::samples(folder).map(|sample| sample.name.len()).max().unwrap_or(0);
+    let width = files::samples(folder)
+        .map(|sample| sample.name.len())
+        .max()
+        .unwrap_or(0);
     let samples = samples.map(|sample| {
         let text = format!("  {:width$}  {}\n", sample.name, files::about(sample.text));
         (sample.name.to_owned(), text)
     });
-    std::iter::once((String::new(), heading)).chain(samples).collect()
+    std::iter::once((String::new(), heading))
+        .chain(samples)
+        .collect()
 }
 
 const SYSTEMS_USE: &str = "policy = \"NAME\", or [\"NAME\", \"NAME\"]; [policy.NAME] holds what is to differ, \
                            version = \"...\" and plain = true among it\n";
 
 fn system(system: &System) -> Entry {
-    let System { name, title, version, usual, settings, levels: [usually, plain, checks] } = system;
+    let System {
+        name,
+        title,
+        version,
+        usual,
+        settings,
+        levels: [usually, plain, checks],
+    } = system;
     let mut text = format!("\n{name}: {title} {version}\n{}", rows(settings));
     for (level, settings) in [
         (&**usual, usually),
@@ -154,44 +199,101 @@ fn system(system: &System) -> Entry {
 
 /// Each key with its value and source.
 fn rows(settings: &[Setting]) -> String {
-    let rows = settings.iter().map(|Setting { key, since, value, source }| {
-        let key = if since.is_empty() { (*key).to_owned() } else { format!("{key} from {since}") };
-        [key, (*value).to_owned(), (*source).to_owned()]
-    });
+    let rows = settings.iter().map(
+        |Setting {
+             key,
+             since,
+             value,
+             source,
+         }| {
+            let key = if since.is_empty() {
+                (*key).to_owned()
+            } else {
+                format!("{key} from {since}")
+            };
+            [key, (*value).to_owned(), (*source).to_owned()]
+        },
+    );
     let mut table = table(rows, 0..0);
-    table.set_content_arrangement(ContentArrangement::Dynamic).set_width(WIDTH as u16);
+    table
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_width(WIDTH as u16);
     format!("{}\n", table.trim_fmt())
 }
 
 const PRESETS_USE: &str = "[policy]\npreset = \"NAME\", or [\"NAME\", \"NAME\"]; \
                            [policy.NAME] holds what is to differ\n";
 
-fn preset(Preset { name, system, policy, settings, beside, .. }: &Preset) -> Entry {
-    let beside = if beside.is_empty() { "" } else { &format!("beside it: {beside}\n") };
-    let text = format!("\n{name}: {system}\npolicy {policy}\n{beside}{}", rows(settings));
+fn preset(
+    Preset {
+        name,
+        system,
+        policy,
+        settings,
+        beside,
+        ..
+    }: &Preset,
+) -> Entry {
+    let beside = if beside.is_empty() {
+        ""
+    } else {
+        &format!("beside it: {beside}\n")
+    };
+    let text = format!(
+        "\n{name}: {system}\npolicy {policy}\n{beside}{}",
+        rows(settings)
+    );
     ((*name).to_owned(), text)
 }
 
-fn metric(Metric { name, unit, meaning, better, .. }: &Metric) -> Entry {
-    let better = better.map_or_else(String::new, |better| format!(", {} is better", better.name()));
-    ((*name).to_owned(), format!("{name} [{unit}]{better}\n{}", wrapped(meaning)))
+fn metric(
+    Metric {
+        name,
+        unit,
+        meaning,
+        better,
+        ..
+    }: &Metric,
+) -> Entry {
+    let better = better.map_or_else(String::new, |better| {
+        format!(", {} is better", better.name())
+    });
+    (
+        (*name).to_owned(),
+        format!("{name} [{unit}]{better}\n{}", wrapped(meaning)),
+    )
 }
 
 /// The keys whose path begins so, called by the rest of it.
 fn keys<'k>(keys: &'k [Key], prefix: &'k str) -> impl Iterator<Item = Entry> + 'k {
-    keys.iter().filter_map(move |Key { path, unit, default, range, meaning }| {
-        let name = path.strip_prefix(prefix)?;
-        let default = match *default {
-            "" | "required" => (*default).to_owned(),
-            default => format!("default: {default}"),
-        };
-        let unit = if unit.is_empty() { String::new() } else { format!(" [{unit}]") };
-        let range = match *range {
-            "" => String::new(),
-            range => format!("  allowed: {range}{unit}"),
-        };
-        Some((name.to_owned(), format!("{name}  {default}{range}\n{}", wrapped(meaning))))
-    })
+    keys.iter().filter_map(
+        move |Key {
+                  path,
+                  unit,
+                  default,
+                  range,
+                  meaning,
+              }| {
+            let name = path.strip_prefix(prefix)?;
+            let default = match *default {
+                "" | "required" => (*default).to_owned(),
+                default => format!("default: {default}"),
+            };
+            let unit = if unit.is_empty() {
+                String::new()
+            } else {
+                format!(" [{unit}]")
+            };
+            let range = match *range {
+                "" => String::new(),
+                range => format!("  allowed: {range}{unit}"),
+            };
+            Some((
+                name.to_owned(),
+                format!("{name}  {default}{range}\n{}", wrapped(meaning)),
+            ))
+        },
+    )
 }
 
 fn wrapped(text: &str) -> String {

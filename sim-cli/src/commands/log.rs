@@ -23,20 +23,34 @@ pub fn write(path: &Path, scenario: &Scenario, given: &Given) -> Result<(), Stor
             _ => None,
         };
         let trace = trace.transpose().map_err(io::Error::other)?;
-        let options = Options { trace, log: true, ..Options::default() };
+        let options = Options {
+            trace,
+            log: true,
+            ..Options::default()
+        };
         let mut simulation = Simulation::new(scenario, 0, 0, options).map_err(io::Error::other)?;
         writeln!(log, "{HEADER}")?;
         let mut goes_on = true;
         while goes_on {
             goes_on = simulation.advance().map_err(io::Error::other)?;
-            simulation.take_log().iter().try_for_each(|request| line(log, request))?;
+            simulation
+                .take_log()
+                .iter()
+                .try_for_each(|request| line(log, request))?;
         }
         Ok(())
     })
 }
 
 fn line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
-    let LoggedRequest { end_ns, node, arrived_ns, sent, outcome, key } = *request;
+    let LoggedRequest {
+        end_ns,
+        node,
+        arrived_ns,
+        sent,
+        outcome,
+        key,
+    } = *request;
     let ms = |ns: Nanos| format!("{}.{:06}", ns / 1_000_000, ns % 1_000_000);
     let (waited, server) = sent.map_or((String::new(), String::new()), |(sent_ns, server)| {
         (ms(sent_ns - arrived_ns), format!("server{server}"))
@@ -50,5 +64,8 @@ fn line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
     };
     let (start_s, start_ns) = (arrived_ns / 1_000_000_000, arrived_ns % 1_000_000_000);
     let took = ms(end_ns - arrived_ns);
-    writeln!(log, "{start_s}.{start_ns:09},{took},{waited},{status},{server},{node},{key:x}")
+    writeln!(
+        log,
+        "{start_s}.{start_ns:09},{took},{waited},{status},{server},{node},{key:x}"
+    )
 }

@@ -7,7 +7,9 @@ use lbsim_answers::output::Failure;
 #[cfg(feature = "mcp")]
 pub fn mcp() -> Result<ExitCode, Failure> {
     let failed = |error| Failure::new(1, &format!("an assistant starts this command: {error}"));
-    lbsim_mcp::serve().map(|()| ExitCode::SUCCESS).map_err(failed)
+    lbsim_mcp::serve()
+        .map(|()| ExitCode::SUCCESS)
+        .map_err(failed)
 }
 
 #[cfg(not(feature = "mcp"))]

@@ -4,14 +4,14 @@ mod check; // lbsim check
 mod cluster; // what Kubernetes and Prometheus know
 mod compare; // lbsim compare
 mod completions; // lbsim completions
-mod import; // lbsim import
 mod drill; // lbsim drill
+mod import; // lbsim import
 mod list; // lbsim list
 mod log; // every request of a run
 mod mcp; // lbsim mcp
-mod reserve; // what a comparison leaves out
 mod new; // lbsim new
 mod prove; // lbsim prove
+mod reserve; // what a comparison leaves out
 mod run; // lbsim run
 mod scenario; // what they are about
 mod sweep; // lbsim sweep
@@ -106,19 +106,24 @@ fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
     let command = command.mut_subcommands(|subcommand| with_footer(subcommand, footer));
     let style = *command.get_styles().get_header();
     let section = |title: &str, lines: &str| {
-        format!("{style}{title}:{style:#}\n  {}\n", lines.trim_end().replace('\n', "\n  "))
+        format!(
+            "{style}{title}:{style:#}\n  {}\n",
+            lines.trim_end().replace('\n', "\n  ")
+        )
     };
     let examples = footer.examples.get(command.get_name());
-    let examples = examples.map(|lines| section("Examples", lines) + "\n").unwrap_or_default();
+    let examples = examples
+        .map(|lines| section("Examples", lines) + "\n")
+        .unwrap_or_default();
     command.after_help(examples + &section("Exit codes", &footer.exit_codes))
 }
 
 /// Prints the help that was asked for, or why the arguments are wrong.
 fn explain(wrong: &clap::Error) -> ExitCode {
     match wrong.print() {
-        Err(error) if !wrong.use_stderr() && error.kind() != ErrorKind::BrokenPipe => {
-            tell(Failure::new(1, &format!("cannot write to standard output: {error}")))
-        }
+        Err(error) if !wrong.use_stderr() && error.kind() != ErrorKind::BrokenPipe => tell(
+            Failure::new(1, &format!("cannot write to standard output: {error}")),
+        ),
         _ => ExitCode::from(u8::try_from(wrong.exit_code()).unwrap_or(EXIT_BAD_INPUT)),
     }
 }
@@ -129,22 +134,33 @@ mod tests {
 
     /// The examples of a command and of those below it.
     fn examples(command: &clap::Command) -> Vec<String> {
-        let own = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-        let own = own.lines().filter(|line| line.starts_with("  lbsim ")).map(str::to_owned);
+        let own = command
+            .get_after_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let own = own
+            .lines()
+            .filter(|line| line.starts_with("  lbsim "))
+            .map(str::to_owned);
         let own: Vec<String> = own.collect();
         assert!(
             !own.is_empty() || command.has_subcommands(),
             "{} has no example",
             command.get_name()
         );
-        own.into_iter().chain(command.get_subcommands().flat_map(examples)).collect()
+        own.into_iter()
+            .chain(command.get_subcommands().flat_map(examples))
+            .collect()
     }
 
     #[test]
     fn the_examples_of_each_command_are_commands() {
         for example in examples(&command()) {
-            let words =
-                example.split(['#', '<', '>']).next().unwrap_or_default().split_whitespace();
+            let words = example
+                .split(['#', '<', '>'])
+                .next()
+                .unwrap_or_default()
+                .split_whitespace();
             // A sample takes the place of files that are not there.
             let words = words.map(|word| match word.trim_matches('\'') {
                 "fleet.toml" | "my-sweep.toml" | "out/quickstart" => "quickstart",
@@ -164,7 +180,10 @@ mod tests {
         clap_mangen::generate_to(command(), &folder).expect("written");
         for page in ["lbsim.1", "lbsim-run.1", "lbsim-sweep.1"] {
             let text = std::fs::read_to_string(folder.join(page)).expect(page);
-            assert!(text.contains("Examples:") && text.contains("Exit codes:"), "{page}: {text}");
+            assert!(
+                text.contains("Examples:") && text.contains("Exit codes:"),
+                "{page}: {text}"
+            );
         }
     }
 }

@@ -65,14 +65,40 @@ pub struct NewArgs {
 }
 
 pub fn new(args: &NewArgs) -> Result<ExitCode, Failure> {
-    let NewArgs { policy, balancers, servers, rate, service, slots, behind, .. } = args;
-    let NewArgs { model, shared, prompt, output, chat, goal, .. } = args;
-    let today = if policy.is_none() { "; --policy says what you run today" } else { "" };
+    let NewArgs {
+        policy,
+        balancers,
+        servers,
+        rate,
+        service,
+        slots,
+        behind,
+        ..
+    } = args;
+    let NewArgs {
+        model,
+        shared,
+        prompt,
+        output,
+        chat,
+        goal,
+        ..
+    } = args;
+    let today = if policy.is_none() {
+        "; --policy says what you run today"
+    } else {
+        ""
+    };
     if args.llm {
-        let given = [policy, balancers, servers, rate, shared, prompt, output, chat, model, goal];
+        let given = [
+            policy, balancers, servers, rate, shared, prompt, output, chat, model, goal,
+        ];
         return write(&llm::FORM, args, given, today, llm::load);
     }
-    if [model, shared, prompt, output, chat, goal].iter().any(|option| option.is_some()) {
+    if [model, shared, prompt, output, chat, goal]
+        .iter()
+        .any(|option| option.is_some())
+    {
         let problem = "--model, --shared, --prompt, --output, --chat and --goal are for --llm";
         return Err(problem.to_owned().into());
     }
@@ -98,16 +124,26 @@ fn write<const N: usize>(
     let is_asked = (0..N).any(|number| form.needs(number) && given[number].is_none());
     let terminal = (is_asked && io::stdin().is_terminal()).then(|| io::stdin().lock());
     let is_guess = |number: usize| terminal.is_none() && given[number].is_none();
-    let missed: Vec<usize> = (0..form.may_miss.len()).filter(|number| is_guess(*number)).collect();
+    let missed: Vec<usize> = (0..form.may_miss.len())
+        .filter(|number| is_guess(*number))
+        .collect();
     let answers = answers(form, given, terminal)?;
     let scenario = form.read(&name, &answers)?;
     let text = (form.file)(&name, &answers, Some(scenario.arrivals_per_s()))?;
     let text = text.clone() + &guesses(form, &text, &missed);
-    let open = || if args.force { File::create(file) } else { File::create_new(file) };
+    let open = || {
+        if args.force {
+            File::create(file)
+        } else {
+            File::create_new(file)
+        }
+    };
     let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("cannot write {path}: {error}"))?;
     // Where the numbers of a model come from.
-    let model = text.lines().find_map(|line| line.strip_prefix("[[servers]]")?.split_once("# "));
+    let model = text
+        .lines()
+        .find_map(|line| line.strip_prefix("[[servers]]")?.split_once("# "));
     let model = model
         .filter(|_| args.llm)
         .map_or_else(String::new, |(_, own)| format!("the servers: {own}\n"));
@@ -151,12 +187,19 @@ fn guesses<const N: usize>(form: &Form<N>, text: &str, missed: &[usize]) -> Stri
     };
     let rows = missed.iter().map(row).collect::<String>();
     let about = "\n# Nobody has said these. Who sets a key settles it.";
-    if rows.is_empty() { rows } else { about.to_owned() + &rows }
+    if rows.is_empty() {
+        rows
+    } else {
+        about.to_owned() + &rows
+    }
 }
 
 /// An answer, or what follows from the file of a model that it names.
 fn read(option: &str, answer: &str) -> Result<String, String> {
-    let (path, gpus) = answer.trim().rsplit_once(" on ").unwrap_or((answer.trim(), ""));
+    let (path, gpus) = answer
+        .trim()
+        .rsplit_once(" on ")
+        .unwrap_or((answer.trim(), ""));
     if option != "--model" || Path::new(path).extension().is_none_or(|end| end != "json") {
         return Ok(answer.to_owned());
     }
@@ -171,8 +214,14 @@ fn answers<const N: usize>(
     mut terminal: Option<impl BufRead>,
 ) -> Result<[String; N], String> {
     let (mut answers, mut missing) = (form.examples(), Vec::new());
-    for (number, Question { option, example, text: question }) in
-        form.questions().iter().enumerate()
+    for (
+        number,
+        Question {
+            option,
+            example,
+            text: question,
+        },
+    ) in form.questions().iter().enumerate()
     {
         let mut accept = |answer: &str| form.accept(&mut answers, number, &read(option, answer)?);
         if let Some(answer) = given[number] {
@@ -181,8 +230,12 @@ fn answers<const N: usize>(
         }
         let Some(terminal) = &mut terminal else {
             let quote = if example.contains(' ') { "'" } else { "" };
-            let line =
-                || format!("\n  {:<30} {question}", format!("{option} {quote}{example}{quote}"));
+            let line = || {
+                format!(
+                    "\n  {:<30} {question}",
+                    format!("{option} {quote}{example}{quote}")
+                )
+            };
             missing.extend(form.needs(number).then(line));
             continue;
         };
@@ -194,7 +247,11 @@ fn answers<const N: usize>(
                 Err(error) => return Err(error.to_string()),
                 Ok(_) => {}
             }
-            let answer = if answer.trim().is_empty() { example } else { &answer };
+            let answer = if answer.trim().is_empty() {
+                example
+            } else {
+                &answer
+            };
             match accept(answer) {
                 Ok(()) => break,
                 Err(problem) => drop(writeln!(io::stderr(), "  {problem}")),
@@ -216,25 +273,56 @@ mod tests {
     fn answers_come_from_options_and_the_terminal_and_must_be_possible() {
         let none = None::<&[u8]>;
         let texts = |answers: [&str; 7]| answers.map(|text| Some(text.to_owned()));
-        let options = texts(["Istio", "3", "9", "70%", "mean=60ms, p99=400ms", "2", "nothing"]);
+        let options = texts([
+            "Istio",
+            "3",
+            "9",
+            "70%",
+            "mean=60ms, p99=400ms",
+            "2",
+            "nothing",
+        ]);
         let given = answers(&FORM, options.each_ref(), none).expect("possible");
         let scenario = FORM.read("web", &given).expect("a scenario");
-        assert_eq!((scenario.server_count(), scenario.slots(), scenario.nodes.count), (9, 18, 3));
+        assert_eq!(
+            (
+                scenario.server_count(),
+                scenario.slots(),
+                scenario.nodes.count
+            ),
+            (9, 18, 3)
+        );
         assert!((scenario.arrivals_per_s() / scenario.capacity_per_s() - 0.7).abs() < 1e-9);
-        assert_eq!((scenario.policies[0].name(), scenario.policies.len()), ("istio", 4));
+        assert_eq!(
+            (scenario.policies[0].name(), scenario.policies.len()),
+            ("istio", 4)
+        );
 
         let mut options = [None, None, Some("9".to_owned()), None, None, None, None];
         let missing = answers(&FORM, options.each_ref(), none).expect_err("none");
-        assert!(missing.contains("--rate 4200/s") && missing.contains("--slots 12"), "{missing}");
+        assert!(
+            missing.contains("--rate 4200/s") && missing.contains("--slots 12"),
+            "{missing}"
+        );
         let typed =
             "haproxy\n3\n100/min\n\nmany\n0\n3\npostgres\ndb cores=4,connections=9,time=5ms\n";
         let given = answers(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");
         assert_eq!(
             given,
-            ["haproxy", "3", "9", "100/min", "60ms", "3", "db cores=4,connections=9,time=5ms"]
+            [
+                "haproxy",
+                "3",
+                "9",
+                "100/min",
+                "60ms",
+                "3",
+                "db cores=4,connections=9,time=5ms"
+            ]
         );
         assert!(answers(&FORM, options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
-        let wrong = ["apache", "0", "0", "4200", "60", "1.5", "postgres"].into_iter().enumerate();
+        let wrong = ["apache", "0", "0", "4200", "60", "1.5", "postgres"]
+            .into_iter()
+            .enumerate();
         for (option, wrong) in wrong.chain([
             (4, "p50=60"),
             (4, "p5ms"),
@@ -244,7 +332,10 @@ mod tests {
             options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "nothing"]);
             options[option] = Some(wrong.to_owned());
             let problem = answers(&FORM, options.each_ref(), none).expect_err(wrong);
-            assert!(problem.starts_with(&FORM.questions()[option].option), "{problem}");
+            assert!(
+                problem.starts_with(&FORM.questions()[option].option),
+                "{problem}"
+            );
         }
     }
 }

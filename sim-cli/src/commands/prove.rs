@@ -88,7 +88,9 @@ struct Case<'a> {
 
 pub fn prove(args: &ProveArgs) -> Result<ExitCode, Failure> {
     let given = Given::find(&args.scenario, &[SCENARIOS])?;
-    let (scenario, _) = given.read(&args.set).map_err(|errors| given.wrong(&errors))?;
+    let (scenario, _) = given
+        .read(&args.set)
+        .map_err(|errors| given.wrong(&errors))?;
     let own = Configuration::new(&args.configuration, &scenario.name)?;
     let version = version(own.system, args.program.as_deref())?;
     let (set, scaled) = scaled(&scenario, &args.set);
@@ -107,7 +109,11 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, Failure> {
     let calm = fleet.scenario(&fleet.accidents[0], std::slice::from_ref(&fleet.today));
     let calm = calm.map_err(|errors| drilled.given.wrong(&errors))?;
     is_possible(&calm).map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
-    let named = args.accident.as_deref().map(|name| named(&fleet, name)).transpose()?;
+    let named = args
+        .accident
+        .as_deref()
+        .map(|name| named(&fleet, name))
+        .transpose()?;
     let drill = drill::advice(&fleet, &|text| say(text))?;
     let help = drill.help.first().map(|help| &help.change);
     let changes: Vec<&Change> = std::iter::once(&fleet.today).chain(help).collect();
@@ -136,7 +142,12 @@ impl Configuration {
         let system = system(own.system);
         let system =
             system.ok_or_else(|| format!("{name}: lbsim cannot start {} yet", own.system))?;
-        Ok(Self { name, fleet: own.clone(), system, text })
+        Ok(Self {
+            name,
+            fleet: own.clone(),
+            system,
+            text,
+        })
     }
 
     /// Whether the scenario is about such a load balancer.
@@ -158,11 +169,20 @@ impl Configuration {
         program: Option<&Path>,
         cases: &mut [Case<'_>],
     ) -> Result<Vec<String>, Failure> {
-        let (mut left_out, file) = (Vec::new(), File { text: &self.text, fleet: &self.fleet });
+        let (mut left_out, file) = (
+            Vec::new(),
+            File {
+                text: &self.text,
+                fleet: &self.fleet,
+            },
+        );
         let stop = Arc::new(AtomicBool::new(false));
         let ended = signals::catch_all(&stop)?;
         // All have as many runs, and about as many requests.
-        let Case { simulated: Point { scenario, runs, .. }, .. } = &cases[0];
+        let Case {
+            simulated: Point { scenario, runs, .. },
+            ..
+        } = &cases[0];
         let by_rate = most_per_s() / scenario.offered_per_s().unwrap_or(1.0);
         let at_once = (by_rate as usize).min(PROCESSES_MOST / scenario.nodes.count as usize);
         let at_once = (at_once / runs.len()).max(2);
@@ -173,10 +193,18 @@ impl Configuration {
             progress.running.store(trials.len() as u64, Relaxed);
             progress.cost_ns.store(STEPS, Relaxed);
             let proof = Proof {
-                programs: &[Program { system: self.system, path: program, file }],
+                programs: &[Program {
+                    system: self.system,
+                    path: program,
+                    file,
+                }],
                 trials,
                 stop: &stop,
-                told: &|share| progress.done_ns.store((share * STEPS as f64) as u64, Relaxed),
+                told: &|share| {
+                    progress
+                        .done_ns
+                        .store((share * STEPS as f64) as u64, Relaxed)
+                },
             };
             let proved = while_running(&progress, false, || lbsim_prove::run(&proof));
             if stop.load(Relaxed) {
@@ -203,7 +231,10 @@ impl Configuration {
             all => format!("; the copy lacks {}", all.join(", ")),
         };
         let proxy::Fleet { kind, name, .. } = &self.fleet;
-        format!("\n{lines}\nOf {} only {kind} {name} was copied{lacks}.\n", self.name)
+        format!(
+            "\n{lines}\nOf {} only {kind} {name} was copied{lacks}.\n",
+            self.name
+        )
     }
 }
 
@@ -218,7 +249,12 @@ impl Case<'_> {
         let lines: Vec<Line> = lines.collect();
         let runs = self.simulated.runs.iter();
         runs.map(move |run| {
-            Trial::new(&self.simulated.scenario, run.replication, &[], lines.clone())
+            Trial::new(
+                &self.simulated.scenario,
+                run.replication,
+                &[],
+                lines.clone(),
+            )
         })
     }
 }
@@ -237,16 +273,22 @@ fn scaled(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, Strin
         return (set, String::new());
     }
     let servers = scenario.configured_count();
-    let share_of_servers = share.max(f64::from(SERVERS_LEAST) / f64::from(servers)).min(1.0);
+    let share_of_servers = share
+        .max(f64::from(SERVERS_LEAST) / f64::from(servers))
+        .min(1.0);
     let part = |count: u32, share: f64| ((f64::from(count) * share).round() as u32).max(1);
     let fewer = |count: &mut u32, by_zone: &[(String, u32)], share: f64| {
         if by_zone.is_empty() {
             *count = part(*count, share);
             return count.to_string();
         }
-        let own = by_zone.iter().map(|(zone, count)| (zone, part(*count, share).min(*count)));
+        let own = by_zone
+            .iter()
+            .map(|(zone, count)| (zone, part(*count, share).min(*count)));
         *count = own.clone().map(|(_, count)| count).sum();
-        let own: Vec<String> = own.map(|(zone, count)| format!("{zone:?} = {count}")).collect();
+        let own: Vec<String> = own
+            .map(|(zone, count)| format!("{zone:?} = {count}"))
+            .collect();
         format!("{{ {} }}", own.join(", "))
     };
     let mut change = |key: String, value: String| set.push((key, value));
@@ -256,11 +298,17 @@ fn scaled(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, Strin
             format!("servers.{number}.count"),
             fewer(&mut group.count, &group.by_zone, share_of_servers),
         );
-        change(format!("servers.{number}.capacity"), group.capacity.to_string());
+        change(
+            format!("servers.{number}.capacity"),
+            group.capacity.to_string(),
+        );
     }
     let mut nodes = scenario.nodes.count;
     let share_of_nodes = (f64::from(NODES_MOST) / f64::from(nodes)).min(1.0);
-    change("nodes.count".to_owned(), fewer(&mut nodes, &scenario.nodes.by_zone, share_of_nodes));
+    change(
+        "nodes.count".to_owned(),
+        fewer(&mut nodes, &scenario.nodes.by_zone, share_of_nodes),
+    );
     let left = smaller.slots() as f64 / scenario.slots() as f64;
     smaller.scale_load(left);
     change("workload.arrivals".to_owned(), smaller.busier(1.0, 0, 0));
@@ -274,11 +322,21 @@ fn scaled(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, Strin
 }
 
 fn named<'a>(fleet: &'a Fleet<'_>, name: &str) -> Result<&'a Accident, String> {
-    let names: Vec<&str> = fleet.accidents.iter().map(|own| own.name.as_str()).collect();
-    let found = fleet.accidents.iter().find(|accident| accident.name == name);
+    let names: Vec<&str> = fleet
+        .accidents
+        .iter()
+        .map(|own| own.name.as_str())
+        .collect();
+    let found = fleet
+        .accidents
+        .iter()
+        .find(|accident| accident.name == name);
     let accident = found.ok_or_else(|| match nearest(name, &names) {
         Some(meant) => format!("there is no accident `{name}`: did you mean `{meant}`?"),
-        None => format!("there is no accident `{name}`; there are: {}", names.join("; ")),
+        None => format!(
+            "there is no accident `{name}`; there are: {}",
+            names.join("; ")
+        ),
     })?;
     scenario(fleet, accident, &fleet.today).map(|_| accident)
 }
@@ -289,7 +347,11 @@ fn worst(drill: &Drill, all: bool) -> Vec<&Accident> {
     let mut rows: Vec<&Row> = drill.rows.iter().filter(is_possible).collect();
     if !all {
         let harm = |row: &&Row| drill.objective.harm(&row.points[0]);
-        rows = rows.into_iter().max_by(|a, b| harm(a).total_cmp(&harm(b))).into_iter().collect();
+        rows = rows
+            .into_iter()
+            .max_by(|a, b| harm(a).total_cmp(&harm(b)))
+            .into_iter()
+            .collect();
     }
     rows.into_iter().map(|row| &row.accident).collect()
 }
@@ -297,15 +359,26 @@ fn worst(drill: &Drill, all: bool) -> Vec<&Accident> {
 /// Why accidents were left out: all of them, or those that break the objective.
 fn untried(drill: &Drill, all: bool) -> String {
     let broken = drill.broken(0);
-    let rows = drill.rows.iter().enumerate().filter(|(number, _)| all || broken.contains(number));
+    let rows = drill
+        .rows
+        .iter()
+        .enumerate()
+        .filter(|(number, _)| all || broken.contains(number));
     let reasons =
         rows.filter_map(|(_, row)| possible(&row.accident, &row.points[0].scenario).err());
     reasons.map(|reason| reason + ".\n").collect()
 }
 
 fn possible(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
-    let asks_again = accident.settings.iter().any(|(key, _)| key.starts_with("workload.retries"));
-    let reason = if asks_again { Err("emulated clients ask once") } else { is_possible(scenario) };
+    let asks_again = accident
+        .settings
+        .iter()
+        .any(|(key, _)| key.starts_with("workload.retries"));
+    let reason = if asks_again {
+        Err("emulated clients ask once")
+    } else {
+        is_possible(scenario)
+    };
     reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", accident.name))
 }
 
@@ -313,7 +386,8 @@ fn possible(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
 fn scenario(fleet: &Fleet<'_>, accident: &Accident, change: &Change) -> Result<Scenario, String> {
     let mut here = accident.clone();
     let hops = ["network.node_server", "network.server_node"];
-    here.settings.extend(hops.map(|key| (key.to_owned(), LOOPBACK.to_owned())));
+    here.settings
+        .extend(hops.map(|key| (key.to_owned(), LOOPBACK.to_owned())));
     let scenario = fleet.scenario(&here, std::slice::from_ref(change));
     let mut scenario = scenario.map_err(|errors| errors[0].to_string())?;
     possible(accident, &scenario)?;
@@ -328,15 +402,21 @@ fn simulated<'a>(
     changes: &[&'a Change],
 ) -> Result<Vec<Case<'a>>, Failure> {
     let runs = if accidents.len() > 1 { 1 } else { RUNS };
-    let cases = accidents.iter().flat_map(|own| changes.iter().map(move |change| (*own, *change)));
+    let cases = accidents
+        .iter()
+        .flat_map(|own| changes.iter().map(move |change| (*own, *change)));
     let named = |(accident, change): (&Accident, &Change)| {
         let mut scenario = scenario(fleet, accident, change)?;
         (scenario.replications, scenario.replications_max) = (runs, runs);
         Ok((accident.name.clone(), scenario))
     };
     let points = (fleet.simulate)(cases.clone().map(named).collect::<Result<_, String>>()?)?;
-    let case =
-        |((accident, change), simulated)| Case { accident, change, simulated, real: Vec::new() };
+    let case = |((accident, change), simulated)| Case {
+        accident,
+        change,
+        simulated,
+        real: Vec::new(),
+    };
     Ok(cases.zip(points.points).map(case).collect())
 }
 
@@ -354,8 +434,11 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
         }
         let [mean, failed] = spread(case.real.iter().map(Run::failed), share);
         let [_, p99] = spread(case.real.iter().map(Run::p99_ms), ms);
-        let p99 =
-            if case.real.iter().all(|run| run.took_ns.is_empty()) { String::new() } else { p99 };
+        let p99 = if case.real.iter().all(|run| run.took_ns.is_empty()) {
+            String::new()
+        } else {
+            p99
+        };
         let simulated = drill::failed(&case.simulated);
         let real = case.real.iter().map(Run::failed).sum::<f64>() / case.real.len() as f64;
         let differs = (real - simulated).abs() > DIFFERS + DIFFERS_PART * simulated;
@@ -379,7 +462,11 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
     let sentence = if cases[0].real.len() > 1 {
         let doubt = "\nThe simulation says otherwise (≠). Is the scenario that of this file? `lbsim import` writes one that is.";
         let doubt = if differ > 0 { doubt } else { "" };
-        format!("{}: {}.{doubt}", cases[0].accident.name, sentences.join(", and "))
+        format!(
+            "{}: {}.{doubt}",
+            cases[0].accident.name,
+            sentences.join(", and ")
+        )
     } else {
         format!(
             "In {} of {} cases as many requests really fail as simulated.",
@@ -387,7 +474,11 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
             cases.len()
         )
     };
-    let late_ms = cases.iter().flat_map(|case| &case.real).map(Run::late_ms).fold(0.0, f64::max);
+    let late_ms = cases
+        .iter()
+        .flat_map(|case| &case.real)
+        .map(Run::late_ms)
+        .fold(0.0, f64::max);
     let late = if late_ms > LATE_MS {
         format!(
             "This computer was busy: requests came up to {} late. Try again when it is quiet.\n",
@@ -411,6 +502,10 @@ fn spread(values: impl Iterator<Item = f64>, written: fn(f64) -> String) -> [Str
     let unit = most.find(' ').map_or("", |at| &most[at..]);
     let least = least.strip_suffix(unit).unwrap_or(&least);
     let is_one = most.strip_suffix(unit) == Some(least);
-    let all = if is_one { mean.clone() } else { format!("{mean} ({least} to {most})") };
+    let all = if is_one {
+        mean.clone()
+    } else {
+        format!("{mean} ({least} to {most})")
+    };
     [mean, all]
 }

@@ -23,10 +23,14 @@ pub fn of_servers(
     by: &str,
     setting: &Setting<'_>,
 ) -> Result<String, Failure> {
-    let group = by.strip_prefix("servers.").and_then(|by| by.strip_suffix(".count"));
+    let group = by
+        .strip_prefix("servers.")
+        .and_then(|by| by.strip_suffix(".count"));
     let group = group.and_then(|group| group.parse::<usize>().ok());
     let curve = setting.curve().filter(|curve| curve.kept > 0);
-    let (Some(group), Some(curve)) = (group, curve) else { return Ok(String::new()) };
+    let (Some(group), Some(curve)) = (group, curve) else {
+        return Ok(String::new());
+    };
     let most = curve.steps[0].point;
     if !most.scenario.is_calm() || most.index > 0 {
         return Ok(String::new());
@@ -34,7 +38,10 @@ pub fn of_servers(
     let read = |set: &Overrides| Ok(drilled.given.read(set)?.0);
     let simulate = |scenarios| drilled.simulate(&drilled.plan(scenarios)?);
     // If the number in the file is too low, the highest one stands for today's.
-    let highest = [(by.to_owned(), most.scenario.servers[group].count.to_string())];
+    let highest = [(
+        by.to_owned(),
+        most.scenario.servers[group].count.to_string(),
+    )];
     for set in [drilled.set, &[drilled.set, &highest].concat()] {
         let fleet = Fleet::new(&drilled.given.text, set, &read, &simulate);
         let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
@@ -43,9 +50,14 @@ pub fn of_servers(
         }
         let found = fewest(&fleet, group)?;
         let enough = found.as_ref().ok().and_then(|found| found.enough.as_ref());
-        let too_few =
-            curve.steps.get(curve.kept).map(|step| step.point.scenario.configured_count());
-        if enough.zip(too_few).is_some_and(|(enough, too_few)| enough.count <= too_few) {
+        let too_few = curve
+            .steps
+            .get(curve.kept)
+            .map(|step| step.point.scenario.configured_count());
+        if enough
+            .zip(too_few)
+            .is_some_and(|(enough, too_few)| enough.count <= too_few)
+        {
             // The comparison asks for more than the objective of a drill does.
             break;
         }
@@ -58,7 +70,9 @@ pub fn of_servers(
 
 /// Retries and hedges that help when servers fail may ruin an overloaded fleet: what they do there. Empty for other keys.
 pub fn in_overload(task: &Task<'_>, results: &Results, by: &str) -> Result<String, Failure> {
-    let is_extra = ["workload.retries", "workload.hedge"].iter().any(|key| by.starts_with(key));
+    let is_extra = ["workload.retries", "workload.hedge"]
+        .iter()
+        .any(|key| by.starts_with(key));
     // The rate of a trace may be unknown.
     let is_known = |point: &Point| point.scenario.arrivals_per_s() > 0.0;
     if !is_extra || task.plan.time_s() > OTHERWISE_MAX_S || !results.points.iter().all(is_known) {
@@ -70,10 +84,22 @@ pub fn in_overload(task: &Task<'_>, results: &Results, by: &str) -> Result<Strin
         let (capacity, load) = (scenario.capacity_per_s(), scenario.arrivals_per_s());
         scenario.scale_load((1.0 + MORE_LOAD) * capacity / load);
         let found = simulate_like(task, scenario)?.points.remove(0);
-        Ok(Point { values: point.values.clone(), policy: point.policy.clone(), ..found })
+        Ok(Point {
+            values: point.values.clone(),
+            policy: point.policy.clone(),
+            ..found
+        })
     };
-    let points = results.points.iter().map(overloaded).collect::<Result<_, Failure>>()?;
-    let results = Results { axes: results.axes.clone(), points, ..Results::default() };
+    let points = results
+        .points
+        .iter()
+        .map(overloaded)
+        .collect::<Result<_, Failure>>()?;
+    let results = Results {
+        axes: results.axes.clone(),
+        points,
+        ..Results::default()
+    };
     // Nothing else can be compared there.
     let judge = judge_named("success_rate", &results.points[0].scenario)?;
     let compared = compare(&results, by, judge)?;

@@ -59,20 +59,38 @@ pub struct RunArgs {
 }
 
 pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
-    let RunArgs { scenario, out, html, json, quiet, .. } = args;
+    let RunArgs {
+        scenario,
+        out,
+        html,
+        json,
+        quiet,
+        ..
+    } = args;
     let overrides = sweep::args::overrides(&scenario.set, args.seed, args.replications);
     let given = scenario.open()?;
     let plan = given.plan(&overrides)?;
-    let named = args.metric.iter().map(|name| metrics::named(name, &plan.subjects[0].scenario));
+    let named = args
+        .metric
+        .iter()
+        .map(|name| metrics::named(name, &plan.subjects[0].scenario));
     let named = named.collect::<Result<Vec<_>, _>>()?;
     html.as_deref().map_or(Ok(()), report::check)?;
-    args.log.as_ref().map_or(Ok(()), |file| files::check_replaceable(file, log::HEADER))?;
+    args.log
+        .as_ref()
+        .map_or(Ok(()), |file| files::check_replaceable(file, log::HEADER))?;
     // Only the files have the loads of servers over time.
     let server_series = out.is_some();
-    let executor = Executor { server_series, ..Executor::new(args.threads) };
+    let executor = Executor {
+        server_series,
+        ..Executor::new(args.threads)
+    };
     let (out, is_quiet) = (out.as_deref(), *quiet || *json);
     let open = |config: &TraceConfig| given.trace(config);
-    let task = Task { folder: out, ..Task::whole(&plan, &executor, &open) };
+    let task = Task {
+        folder: out,
+        ..Task::whole(&plan, &executor, &open)
+    };
     let runs = simulate(&task, is_quiet)?;
     let (results, skipped) = (runs.results(&plan), given.traces.skipped());
     if let Some(log) = &args.log {
@@ -81,8 +99,11 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let checks = expect::check(&results);
     let judge = judge_of(&results, &named);
     let answer = summary::answer(&results, judge);
-    let otherwise =
-        if is_quiet && html.is_none() { String::new() } else { otherwise(&task, judge)? };
+    let otherwise = if is_quiet && html.is_none() {
+        String::new()
+    } else {
+        otherwise(&task, judge)?
+    };
     if let Some(out) = out {
         let about = [
             ("answer", answer.as_str().into()),
@@ -100,11 +121,16 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let text = if *json {
         format!("{}\n", json::result_json(&results, &checks, &skipped))
     } else if *quiet {
-        checks.iter().filter(|check| !check.pass).map(Check::to_string).collect()
+        checks
+            .iter()
+            .filter(|check| !check.pass)
+            .map(Check::to_string)
+            .collect()
     } else {
         let written = [
             out.map(|out| format!("files are in {}", out.display())),
-            html.as_ref().map(|html| format!("the report is in {}", html.display())),
+            html.as_ref()
+                .map(|html| format!("the report is in {}", html.display())),
         ];
         let written = written.into_iter().flatten().collect::<Vec<_>>().join(", ");
         let end = match &written[..] {
@@ -122,7 +148,9 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
             + &format!("\n{end}\n")
     };
     terminal::write(&text).map_err(|error| Failure::new(EXIT_TEMPORARY, &error))?;
-    Ok(ExitCode::from(u8::from(!checks.iter().all(|check| check.pass))))
+    Ok(ExitCode::from(u8::from(
+        !checks.iter().all(|check| check.pass),
+    )))
 }
 
 /// The answer for accidents of the other kind, if the scenario does not say which.

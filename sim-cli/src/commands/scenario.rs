@@ -49,12 +49,19 @@ impl Given {
     }
 
     pub fn new(file: PathBuf) -> Result<Self, String> {
-        Ok(Self { text: read(&file)?, file, traces: lbsim_answers::traces() })
+        Ok(Self {
+            text: read(&file)?,
+            file,
+            traces: lbsim_answers::traces(),
+        })
     }
 
     /// The scenario with other values, and the texts of the files that it names.
     pub fn read(&self, set: &Overrides) -> Checked<(Scenario, BTreeMap<String, String>)> {
-        let files = NamedFiles { path: self.file.clone(), ..NamedFiles::default() };
+        let files = NamedFiles {
+            path: self.file.clone(),
+            ..NamedFiles::default()
+        };
         let read = parse(&self.text, set, &|name| files.read(name), &|_| None);
         let scenario = read.map_err(|errors| {
             if !is_sweep(&self.text) {
@@ -70,7 +77,12 @@ impl Given {
     pub fn plan(&self, set: &Overrides) -> Result<Plan, Failure> {
         let plan = self.read(set).and_then(|(scenario, files)| {
             let (text, overrides) = (self.text.clone(), set.to_vec());
-            let inputs = Inputs { scenario: text, overrides, files, ..Inputs::default() };
+            let inputs = Inputs {
+                scenario: text,
+                overrides,
+                files,
+                ..Inputs::default()
+            };
             Plan::of_scenario(scenario, inputs, &self.file)
         });
         plan.map_err(|errors| self.wrong(&errors))
@@ -84,7 +96,12 @@ impl Given {
     /// A film of a scenario like it, packed with gzip; `None` if it would be too long.
     pub fn film(&self, scenario: &Scenario, threads: Option<usize>) -> Option<Vec<u8>> {
         let traces = |config: &TraceConfig| self.trace(config);
-        let film = Film { scenario, toml: &self.text, traces: &traces, run: None };
+        let film = Film {
+            scenario,
+            toml: &self.text,
+            traces: &traces,
+            run: None,
+        };
         let mut packed = GzEncoder::new(Vec::new(), Compression::best());
         let written = film::error(scenario).is_none()
             && film::write(&film, &Executor::new(threads), &mut packed).is_ok();
@@ -92,6 +109,7 @@ impl Given {
     }
 
     pub fn trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
-        self.traces.open(&self.file.with_file_name(&config.file), config)
+        self.traces
+            .open(&self.file.with_file_name(&config.file), config)
     }
 }

@@ -41,7 +41,9 @@ pub fn ui(args: &UiArgs) -> Result<ExitCode, Failure> {
     if !args.no_open
         && let Err(error) = open_page(&address)
     {
-        say(format_args!("no browser was found, open the address yourself: {error}"));
+        say(format_args!(
+            "no browser was found, open the address yourself: {error}"
+        ));
     }
     server.run();
     Ok(ExitCode::SUCCESS)
@@ -50,8 +52,14 @@ pub fn ui(args: &UiArgs) -> Result<ExitCode, Failure> {
 /// Opens the address in a browser. All users of a computer see the arguments of programs, so the browser gets the name of a file
 /// that only this user can read, for a while.
 fn open_page(address: &str) -> io::Result<()> {
-    let mut file = tempfile::Builder::new().prefix("lbsim-").suffix(".html").tempfile()?;
-    write!(file, "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0; url={address}\">")?;
+    let mut file = tempfile::Builder::new()
+        .prefix("lbsim-")
+        .suffix(".html")
+        .tempfile()?;
+    write!(
+        file,
+        "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0; url={address}\">"
+    )?;
     open::that_detached(file.path())?;
     thread::spawn(move || {
         thread::sleep(READ_MAX);

@@ -44,7 +44,10 @@ pub struct ValidateArgs {
 pub fn validate(args: &ValidateArgs) -> Result<ExitCode, Failure> {
     let cases = cases(args.quick, args.only.as_deref());
     if cases.is_empty() {
-        let (only, tables) = (args.only.as_deref().unwrap_or_default(), table_names().join(", "));
+        let (only, tables) = (
+            args.only.as_deref().unwrap_or_default(),
+            table_names().join(", "),
+        );
         return Err(format!("no case contains `{only}`; tables: {tables}").into());
     }
     let stop = Arc::default();
@@ -66,8 +69,17 @@ fn measure(
 ) -> Result<Option<Vec<Comparison>>, Failure> {
     let program = digest(&fs::read(std::env::current_exe()?)?);
     let measured_by = format!("{} seed {} quick {}", &program[..12], args.seed, args.quick);
-    let events_max = if args.quick { EVENTS_MAX_QUICK } else { EVENTS_MAX };
-    let settings = RunSettings { seed: args.seed, events_max, stop, measured_by: &measured_by };
+    let events_max = if args.quick {
+        EVENTS_MAX_QUICK
+    } else {
+        EVENTS_MAX
+    };
+    let settings = RunSettings {
+        seed: args.seed,
+        events_max,
+        stop,
+        measured_by: &measured_by,
+    };
 
     // Results of the same command that was interrupted.
     args.out.as_ref().map_or(Ok(()), fs::create_dir_all)?;
@@ -79,13 +91,21 @@ fn measure(
         let is_meant = |r: &&Comparison| r.case == target.case && r.metric == target.column;
         known.iter().find(is_meant).cloned()
     };
-    let done: Vec<Option<Vec<Comparison>>> =
-        cases.iter().map(|case| case.targets.iter().map(result).collect()).collect();
+    let done: Vec<Option<Vec<Comparison>>> = cases
+        .iter()
+        .map(|case| case.targets.iter().map(result).collect())
+        .collect();
 
-    let bar = if args.quiet { ProgressBar::hidden() } else { ProgressBar::new(cases.len() as u64) };
+    let bar = if args.quiet {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::new(cases.len() as u64)
+    };
     let style = ProgressStyle::with_template("{bar:30} {pos} of {len} cases, {eta} left  {msg}");
     bar.set_style(style.expect("a template"));
-    let left: Vec<usize> = (0..cases.len()).filter(|&index| done[index].is_none()).collect();
+    let left: Vec<usize> = (0..cases.len())
+        .filter(|&index| done[index].is_none())
+        .collect();
     bar.inc((cases.len() - left.len()) as u64);
     let done = Mutex::new(done);
     let one = |index: usize| -> Result<(), Failure> {
@@ -94,18 +114,24 @@ fn measure(
             let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
             done[index] = Some(results);
             bar.inc(1);
-            file.as_ref().map_or(Ok(()), |file| write(file, done.iter().flatten().flatten()))?;
+            file.as_ref()
+                .map_or(Ok(()), |file| write(file, done.iter().flatten().flatten()))?;
         }
         Ok(())
     };
     left.into_par_iter().try_for_each(one)?;
     bar.finish_and_clear();
     let done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Ok(done.into_iter().collect::<Option<Vec<_>>>().map(|results| results.concat()))
+    Ok(done
+        .into_iter()
+        .collect::<Option<Vec<_>>>()
+        .map(|results| results.concat()))
 }
 
 fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, Failure> {
-    let shown = results.iter().filter(|result| !args.quiet || result.verdict != Verdict::Pass);
+    let shown = results
+        .iter()
+        .filter(|result| !args.quiet || result.verdict != Verdict::Pass);
     let rows = shown.map(|result| {
         let off = format!("{:+.2} %", 100.0 * (result.simulated / result.theory - 1.0));
         let verdict = match result.verdict {
@@ -120,15 +146,38 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, Failure
             format!("{:.5}", result.theory),
             format!("{:.5}", result.simulated),
             format!("{:.5}", result.half_width),
-            if result.theory == 0.0 { "-".to_owned() } else { off },
+            if result.theory == 0.0 {
+                "-".to_owned()
+            } else {
+                off
+            },
             result.rule.clone(),
-            format!("{verdict}{}", if result.round > 1 { " (measured again)" } else { "" }),
+            format!(
+                "{verdict}{}",
+                if result.round > 1 {
+                    " (measured again)"
+                } else {
+                    ""
+                }
+            ),
         ]
     });
     let mut table = table(rows, 2..6);
-    table.set_header(["case", "metric", "known", "simulated", "+-", "off", "rule", "verdict"]);
+    table.set_header([
+        "case",
+        "metric",
+        "known",
+        "simulated",
+        "+-",
+        "off",
+        "rule",
+        "verdict",
+    ]);
     let count = |is: fn(&Comparison) -> bool| results.iter().filter(|result| is(result)).count();
-    let (targets, passed) = (results.len(), count(|result| result.verdict == Verdict::Pass));
+    let (targets, passed) = (
+        results.len(),
+        count(|result| result.verdict == Verdict::Pass),
+    );
     let (missed, repeated) = (count(|r| r.first == Verdict::Miss), count(|r| r.round > 1));
     let is_valid = passed == targets && missed <= misses_allowed(targets);
     let text = format!(

@@ -65,10 +65,17 @@ impl Request {
     fn head(bytes: &[u8]) -> Result<Option<(Self, usize)>, Refusal> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut head = httparse::Request::new(&mut headers);
-        let parsed = head.parse(bytes).map_err(|_| (400, "this is no HTTP request"))?;
-        let httparse::Status::Complete(length) = parsed else { return Ok(None) };
+        let parsed = head
+            .parse(bytes)
+            .map_err(|_| (400, "this is no HTTP request"))?;
+        let httparse::Status::Complete(length) = parsed else {
+            return Ok(None);
+        };
         let headers = head.headers.iter().map(|header| {
-            (header.name.to_ascii_lowercase(), String::from_utf8_lossy(header.value).into_owned())
+            (
+                header.name.to_ascii_lowercase(),
+                String::from_utf8_lossy(header.value).into_owned(),
+            )
         });
         let request = Self {
             headers: headers.collect(),

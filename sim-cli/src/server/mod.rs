@@ -100,7 +100,11 @@ impl Server {
                 let sent =
                     answered.unwrap_or_else(|(status, errors)| send(stream, status, &errors));
                 // Another thread still reads.
-                stream.shutdown(if sent.is_ok() { Shutdown::Write } else { Shutdown::Both })
+                stream.shutdown(if sent.is_ok() {
+                    Shutdown::Write
+                } else {
+                    Shutdown::Both
+                })
             }
             Err((status, reason)) => {
                 let (status, errors) = refusal(status, reason);
@@ -121,7 +125,9 @@ impl Server {
         if !request.header("host").is_some_and(is_own) {
             return Err(refusal(403, "this server has another name"));
         }
-        let origin = request.header("origin").map(|origin| origin.strip_prefix("http://"));
+        let origin = request
+            .header("origin")
+            .map(|origin| origin.strip_prefix("http://"));
         if !origin.is_none_or(|host| host.is_some_and(is_own)) {
             return Err(refusal(403, "another page may not ask"));
         }
@@ -149,8 +155,10 @@ impl Server {
         match (request.method.as_str(), request.path.as_str()) {
             ("GET", "/") => {
                 let page = page::whole(page::PAGE);
-                let policy =
-                    format!("Content-Security-Policy: {}\r\n", page::security_policy(&page));
+                let policy = format!(
+                    "Content-Security-Policy: {}\r\n",
+                    page::security_policy(&page)
+                );
                 let head = http::begin(stream, 200, "text/html; charset=utf-8", &policy);
                 Ok(head.and_then(|()| (&**stream).write_all(page.as_bytes())))
             }
@@ -183,7 +191,9 @@ impl Server {
         let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
         working.retain(|_, stop| stop.strong_count() > 0);
         let older = working.insert(path.to_owned(), Arc::downgrade(&executor.stop));
-        older.and_then(|stop| stop.upgrade()).inspect(|stop| stop.store(true, Relaxed));
+        older
+            .and_then(|stop| stop.upgrade())
+            .inspect(|stop| stop.store(true, Relaxed));
         let [is_film, is_drill] = ["/film", "/drill"].map(|own| own == path);
         let (stop, stream) = (Arc::clone(&executor.stop), Arc::clone(stream));
         let watcher = thread::spawn(move || {

@@ -29,8 +29,15 @@ pub fn tell(Failure { code, text }: Failure) -> ExitCode {
 pub fn write(text: &str) -> Result<(), String> {
     let mut stdout = io::stdout().lock();
     let is_plain = AutoStream::choice(&stdout) == ColorChoice::Never;
-    let text = if is_plain { Cow::from(text) } else { colour::paint(text).into() };
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+    let text = if is_plain {
+        Cow::from(text)
+    } else {
+        colour::paint(text).into()
+    };
+    match stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
+    {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(format!("cannot write to standard output: {error}"))
         }
@@ -39,5 +46,7 @@ pub fn write(text: &str) -> Result<(), String> {
 }
 
 pub fn print(text: &str) -> Result<ExitCode, Failure> {
-    write(text).map(|()| ExitCode::SUCCESS).map_err(|error| Failure::new(1, &error))
+    write(text)
+        .map(|()| ExitCode::SUCCESS)
+        .map_err(|error| Failure::new(1, &error))
 }

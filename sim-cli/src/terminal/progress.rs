@@ -1,6 +1,9 @@
 //! The progress of simulations on standard error: a bar in a terminal, a few lines in logs and notebooks.
 
-#![expect(clippy::disallowed_types, reason = "progress is about real time, results are not")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "progress is about real time, results are not"
+)]
 
 use std::io::{self, IsTerminal as _};
 use std::panic::resume_unwind;
@@ -27,7 +30,11 @@ pub fn while_running<T: Send>(
     quiet: bool,
     work: impl FnOnce() -> T + Send,
 ) -> T {
-    if quiet { work() } else { beside(work, |ended| show(progress, ended)) }
+    if quiet {
+        work()
+    } else {
+        beside(work, |ended| show(progress, ended))
+    }
 }
 
 /// The same for a step of a search. Nobody knows how many follow, so it counts the runs of all steps.
@@ -77,11 +84,18 @@ fn show(progress: &Progress, ended: &Receiver<()>) {
         }
         let share = progress.share();
         bar.set_position((share * STEPS as f64) as u64);
-        let left_s =
-            if share > 0.0 { elapsed.as_secs_f64() * (1.0 / share - 1.0) } else { f64::NAN };
-        let [finished, runs, running, failed] =
-            [&progress.finished, &progress.runs, &progress.running, &progress.failed]
-                .map(|count| count.load(Relaxed));
+        let left_s = if share > 0.0 {
+            elapsed.as_secs_f64() * (1.0 / share - 1.0)
+        } else {
+            f64::NAN
+        };
+        let [finished, runs, running, failed] = [
+            &progress.finished,
+            &progress.runs,
+            &progress.running,
+            &progress.failed,
+        ]
+        .map(|count| count.load(Relaxed));
         let left = number::span(left_s);
         let message =
             format!("runs {finished} of {runs}, {running} running, {failed} failed; {left} left");

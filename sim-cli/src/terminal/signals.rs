@@ -32,7 +32,10 @@ pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> Failure> {
         flag::register_usize(signal, Arc::clone(&code), exit_code.into())?;
         flag::register(signal, Arc::clone(stop))?;
     }
-    Ok(move || Failure { code: code.load(Relaxed) as u8, text: String::new() })
+    Ok(move || Failure {
+        code: code.load(Relaxed) as u8,
+        text: String::new(),
+    })
 }
 
 /// The same without force: other programs would go on running.

@@ -24,8 +24,10 @@ fn an_error_in_an_override_shows_the_override() {
 
 #[test]
 fn the_summary_states_the_load() {
-    let (code, stdout, _) =
-        lbsim(ROOT, "check data/scenarios/quickstart.toml --set nodes.count=16");
+    let (code, stdout, _) = lbsim(
+        ROOT,
+        "check data/scenarios/quickstart.toml --set nodes.count=16",
+    );
     assert_eq!(code, 0);
     insta::assert_snapshot!("summary", stdout);
 }
@@ -68,25 +70,43 @@ fn programs_get_json_and_may_write_the_scenario() {
         let file = std::fs::File::open(room.path(file)).expect("there");
         let (code, stdout, stderr) = run(room.command(arguments).stdin(file));
         let object = serde_json::from_str::<serde_json::Value>(&stdout);
-        (code, object.unwrap_or_else(|_| panic!("{arguments}: {stdout}{stderr}")))
+        (
+            code,
+            object.unwrap_or_else(|_| panic!("{arguments}: {stdout}{stderr}")),
+        )
     };
     let (code, summary) = check("base.toml", "check - --json");
-    assert_eq!((code, &summary["kind"], &summary["slots"]), (0, &"scenario".into(), &16.into()));
+    assert_eq!(
+        (code, &summary["kind"], &summary["slots"]),
+        (0, &"scenario".into(), &16.into())
+    );
     let (code, summary) = check("sweep.toml", "check - --json");
-    assert_eq!((code, &summary["kind"], &summary["points"]), (0, &"sweep".into(), &6.into()));
+    assert_eq!(
+        (code, &summary["kind"], &summary["points"]),
+        (0, &"sweep".into(), &6.into())
+    );
     assert_eq!(check("base.toml", "run - --json").1["name"], "small");
     std::fs::write(room.path("latin1.toml"), b"name = \"caf\xE9\"").expect("written");
-    for (arguments, text) in [("check nosuch --json", "no such file"), ("check - --json", "UTF-8")]
-    {
+    for (arguments, text) in [
+        ("check nosuch --json", "no such file"),
+        ("check - --json", "UTF-8"),
+    ] {
         let (code, found) = check("latin1.toml", arguments);
         let error = found["errors"][0]["text"].as_str().unwrap_or_default();
         assert!(code == 2 && error.contains(text), "{arguments}: {found}");
     }
-    room.write("base.toml", &room.read("base.toml").replace("count = 8", "cuont = 8"));
+    room.write(
+        "base.toml",
+        &room.read("base.toml").replace("count = 8", "cuont = 8"),
+    );
     for file in ["base.toml", "sweep.toml"] {
         let (code, found) = check(file, "check - --json");
         let error = &found["errors"][0];
-        assert_eq!((code, &error["line"], &error["column"]), (2, &9.into(), &1.into()), "{found}");
+        assert_eq!(
+            (code, &error["line"], &error["column"]),
+            (2, &9.into(), &1.into()),
+            "{found}"
+        );
         assert_eq!(error["fix"], "did you mean `count`?");
     }
 }
@@ -105,12 +125,19 @@ fn lists_can_be_read_in_part() {
         let (code, stdout, _) = lbsim(ROOT, &format!("list {topic}"));
         assert!(code == 0 && stdout.contains(word), "{topic}: {stdout}");
         let (_, some, _) = lbsim(ROOT, &format!("list {topic} {word}"));
-        assert!(some.contains(word) && 3 * some.len() < stdout.len(), "{topic} {word}: {some}");
+        assert!(
+            some.contains(word) && 3 * some.len() < stdout.len(),
+            "{topic} {word}: {some}"
+        );
         let mut command = command(ROOT, &format!("list {topic}"));
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("started");
         drop(child.stdout.take());
         let output = child.wait_with_output().expect("ended");
-        assert_eq!((output.status.code(), output.stderr), (Some(0), Vec::new()), "{topic}");
+        assert_eq!(
+            (output.status.code(), output.stderr),
+            (Some(0), Vec::new()),
+            "{topic}"
+        );
     }
 }

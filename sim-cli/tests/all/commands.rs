@@ -20,7 +20,11 @@ fn commands_say_what_is_stated() {
         let arguments = case["run"].as_str().expect("a text");
         let code = case.get("code").and_then(Value::as_integer).unwrap_or(0);
         let (found, stdout, stderr) = room.lbsim(arguments);
-        let (text, other) = if code == 0 { (stdout, stderr) } else { (stderr, stdout) };
+        let (text, other) = if code == 0 {
+            (stdout, stderr)
+        } else {
+            (stderr, stdout)
+        };
         let notes = case.get("notes");
         assert!(
             i64::from(found) == code && other.is_empty() == notes.is_none(),
@@ -30,7 +34,11 @@ fn commands_say_what_is_stated() {
             let parts = parts.and_then(Value::as_array).into_iter().flatten();
             for part in parts.filter_map(Value::as_str) {
                 let is_there = text.contains(part.trim_start_matches('!'));
-                assert_eq!(is_there, !part.starts_with('!'), "{arguments}: `{part}`\n{text}");
+                assert_eq!(
+                    is_there,
+                    !part.starts_with('!'),
+                    "{arguments}: `{part}`\n{text}"
+                );
             }
         }
     }

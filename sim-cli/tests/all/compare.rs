@@ -10,7 +10,10 @@ fn wrong_input_is_exit_code_2() {
     for (arguments, message) in [
         ("small.toml --metric speed", "there is no metric `speed`"),
         ("small.toml --metric p99", "do you mean latency_ms_p99"),
-        ("small.toml --metric utilisation", "cannot be used to rank policies"),
+        (
+            "small.toml --metric utilisation",
+            "cannot be used to rank policies",
+        ),
         ("one", "nothing to compare"),
         ("one --by gossip.fanout", "`gossip.fanout` does not vary"),
         ("one --set seed=2", "these results are there already"),
@@ -30,7 +33,13 @@ fn a_file_and_its_results_give_the_same_answer() {
     let scenario = SMALL.replace("warmup = \"200ms\"", target);
     let room = Room::small(&scenario);
     let text = room.prints("run small.toml --out out");
-    has(&text, &["warm-up was found", "warning: `[target]` is not met after 3 replications"]);
+    has(
+        &text,
+        &[
+            "warm-up was found",
+            "warning: `[target]` is not met after 3 replications",
+        ],
+    );
     let sweep = "name = \"swept\"\nbase = \"base.toml\"\nreplications = 3\n[axes]\n\
                  policy = [\"random\", \"two_choices\"]\n\"heartbeat.interval\" = [\"50ms\", \"200ms\"]\n";
     room.write("base.toml", SMALL);
@@ -38,6 +47,9 @@ fn a_file_and_its_results_give_the_same_answer() {
     room.sweep("swept");
     for (file, results) in [("small.toml", "out"), ("sweep.toml", "swept")] {
         let of_results = room.prints(&format!("compare {results}"));
-        assert_eq!(room.prints(&format!("compare {file} --threads 1")), of_results);
+        assert_eq!(
+            room.prints(&format!("compare {file} --threads 1")),
+            of_results
+        );
     }
 }

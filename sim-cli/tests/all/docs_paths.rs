@@ -55,7 +55,10 @@ fn repository_paths() -> Vec<String> {
     let mut paths = Vec::new();
     let mut directories = vec![String::new()];
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(format!("{ROOT}{directory}")).unwrap().map(Result::unwrap) {
+        for entry in fs::read_dir(format!("{ROOT}{directory}"))
+            .unwrap()
+            .map(Result::unwrap)
+        {
             let name = entry.file_name().into_string().unwrap();
             if name != ".git" && !GENERATED.contains(&name.as_str()) {
                 let path = format!("{directory}/{name}");
@@ -72,7 +75,10 @@ fn repository_paths() -> Vec<String> {
 
 /// The targets of the links and images in a document, without URLs and fragments.
 fn link_targets(text: &str) -> impl Iterator<Item = &str> {
-    let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+    let targets = text
+        .split("](")
+        .skip(1)
+        .filter_map(|rest| rest.split([')', '#']).next());
     targets.filter(|target| !target.is_empty() && !target.contains("://"))
 }
 
@@ -82,7 +88,10 @@ fn missing_paths<'t>(text: &'t str, paths: &[String]) -> Vec<&'t str> {
     let words = text.split(|c: char| c.is_whitespace() || "`\"'()[],;|=#".contains(c));
     let words = words.map(|word| word.trim_matches('*').trim_end_matches(['.', ':', '?']));
     let is_missing = |word: &&str| {
-        let path = word.trim_start_matches("../").trim_start_matches("./").trim_end_matches('/');
+        let path = word
+            .trim_start_matches("../")
+            .trim_start_matches("./")
+            .trim_end_matches('/');
         let has_extension = path
             .rsplit_once('.')
             .is_some_and(|(stem, extension)| !stem.is_empty() && EXTENSIONS.contains(&extension));
@@ -105,7 +114,11 @@ fn missing_paths<'t>(text: &'t str, paths: &[String]) -> Vec<&'t str> {
 fn every_file_that_the_docs_name_exists() {
     let paths = repository_paths();
     let is_markdown = |path: &&String| Path::new(path).extension() == Some("md".as_ref());
-    let documents: Vec<&str> = paths.iter().filter(is_markdown).map(|path| &path[1..]).collect();
+    let documents: Vec<&str> = paths
+        .iter()
+        .filter(is_markdown)
+        .map(|path| &path[1..])
+        .collect();
     assert!(documents.contains(&"docs/trade-offs.md"), "{documents:?}");
     let mut problems = Vec::new();
     for document in documents {
@@ -128,12 +141,20 @@ fn every_file_that_the_docs_name_exists() {
 
 #[test]
 fn missing_files_in_the_docs_are_detected() {
-    let paths = ["/data", "/data/sweeps", "/data/sweeps/scale.toml", "/src/lazy_heap.rs"];
+    let paths = [
+        "/data",
+        "/data/sweeps",
+        "/data/sweeps/scale.toml",
+        "/src/lazy_heap.rs",
+    ];
     let text = "See `sweeps/scale.toml`, ../data/sweeps/ and **lazy_heap.rs**. Not `heap.rs`, \
                 data/old, [text](old/scale.toml#top) or gone.py. These are no repository files: \
                 out/x.csv, `<name>.csv`, https://example.com/a.md, req/s, `.py`, points.csv.";
     let missing = missing_paths(text, &paths.map(String::from));
-    assert_eq!(missing, ["heap.rs", "data/old", "old/scale.toml", "gone.py"]);
+    assert_eq!(
+        missing,
+        ["heap.rs", "data/old", "old/scale.toml", "gone.py"]
+    );
     let links: Vec<&str> = link_targets("[a](b.md#c) ![d](e.svg) [f](#g) [h](http://i)").collect();
     assert_eq!(links, ["b.md", "e.svg"]);
 }

@@ -50,7 +50,10 @@ fn a_drill_finds_what_breaks_a_fleet_and_what_helps() {
     write("shop.toml", SHOP);
     let (code, text, errors) = lbsim(&room, "drill shop.toml --html page.html");
     assert_eq!(code, 1, "{text}{errors}");
-    assert!(text.starts_with("Your worst accident: two answer errors. "), "{text}");
+    assert!(
+        text.starts_with("Your worst accident: two answer errors. "),
+        "{text}"
+    );
     assert!(text.contains("─\n two answer errors "), "{text}");
     has(
         &text,
@@ -73,11 +76,24 @@ fn a_drill_finds_what_breaks_a_fleet_and_what_helps() {
     let page = std::fs::read_to_string(room.path().join("page.html")).expect("a page");
     let (first, _) = page.split_once("<h2>What helps").expect("lines");
     let (_, first) = first.split_once("<h1>").expect("a title");
-    has(first, &["Your worst accident: two answer errors. ", "<h2>What customers would notice"]);
-    assert!(!first.contains("p99") && !page.contains("<code>nodes."), "{first}");
+    has(
+        first,
+        &[
+            "Your worst accident: two answer errors. ",
+            "<h2>What customers would notice",
+        ],
+    );
+    assert!(
+        !first.contains("p99") && !page.contains("<code>nodes."),
+        "{first}"
+    );
     has(
         &page,
-        &["<td class=\"breaks\">✗ ", "<div class=\"stage\" data-from=\"4\">", "<h2>Reserve until"],
+        &[
+            "<td class=\"breaks\">✗ ",
+            "<div class=\"stage\" data-from=\"4\">",
+            "<h2>Reserve until",
+        ],
     );
 }
 
@@ -93,16 +109,23 @@ fn two_fleets_are_compared_accident_by_accident() {
     assert_eq!(code, 1, "{text}{errors}");
     has(
         &text,
-        &["FAIL  must do no harm: two answer errors\n", "\n better\n   a server answers errors"],
+        &[
+            "FAIL  must do no harm: two answer errors\n",
+            "\n better\n   a server answers errors",
+        ],
     );
     assert!(!text.contains("breaks the objective, and not"), "{text}");
     let (code, text, errors) = lbsim(&room, &format!("{better} --set drill.must=[]"));
     assert_eq!(code, 0, "{text}{errors}");
 
     // Another zone and 5 % more time, and the p99 is just too long.
-    let zones =
-        SHOP.replace("{ a = 12 }", "{ b = 6, c = 6 }").replace("{ a = 1 }", "{ b = 1, c = 1 }");
-    write("zones.toml", &(zones + "[objective]\nlatency_ms_p99 = '<= 485'\n"));
+    let zones = SHOP
+        .replace("{ a = 12 }", "{ b = 6, c = 6 }")
+        .replace("{ a = 1 }", "{ b = 1, c = 1 }");
+    write(
+        "zones.toml",
+        &(zones + "[objective]\nlatency_ms_p99 = '<= 485'\n"),
+    );
     let slower = "drill zones.toml --set servers.0.speed=0.95 --against new.toml";
     let (code, text, errors) = lbsim(&room, slower);
     assert_eq!(code, 1, "{text}{errors}");
@@ -123,7 +146,10 @@ fn two_fleets_are_compared_accident_by_accident() {
     // A zone with another name is the same accident.
     let renamed = std::fs::read_to_string(room.path().join("zones.toml")).expect("a scenario");
     write("renamed.toml", &renamed.replace("{ b", "{ a"));
-    let (_, text, _) = lbsim(&room, "drill renamed.toml --against zones.toml --set drill.must=[]");
+    let (_, text, _) = lbsim(
+        &room,
+        "drill renamed.toml --against zones.toml --set drill.must=[]",
+    );
     has(&text, &["No accident is better or worse.\n"]);
 }
 
@@ -135,8 +161,12 @@ fn shop() -> Room {
     }
     let mut log = String::new();
     for number in 0..1_500 {
-        let (s, ms, took, server) =
-            (number / 50, number % 50 * 20, 200 + number * 37 % 200, number % 10);
+        let (s, ms, took, server) = (
+            number / 50,
+            number % 50 * 20,
+            200 + number * 37 % 200,
+            number % 10,
+        );
         let _ = writeln!(
             log,
             "Dec 18 20:00:{s:02} lb haproxy[1]: 10.1.0.1:4000 [18/Dec/2026:20:00:{s:02}.{ms:03}] web app/app{server} 0/0/0/{took}/{took} \
@@ -154,17 +184,44 @@ fn the_three_sentences_are_true() {
     let json = |arguments: &str| -> Value {
         serde_json::from_str(&room.prints(&format!("{arguments} --json"))).expect("JSON")
     };
-    let number = |value: &Value| value.as_f64().unwrap_or_else(|| panic!("{value} is no number"));
+    let number = |value: &Value| {
+        value
+            .as_f64()
+            .unwrap_or_else(|| panic!("{value} is no number"))
+    };
     let drill = json("drill access.log haproxy.cfg --slots 4");
-    assert_eq!(crate::room::files(&room.path("")).len(), 2, "it leaves no file behind");
-    let text = drill["text"].as_str().expect("sentences").replace('\n', " ");
+    assert_eq!(
+        crate::room::files(&room.path("")).len(),
+        2,
+        "it leaves no file behind"
+    );
+    let text = drill["text"]
+        .as_str()
+        .expect("sentences")
+        .replace('\n', " ");
     let says = |part: &str| has(&text, &[part]);
-    let import =
-        |name: &str| room.write(name, &room.lbsim("import access.log haproxy.cfg --slots 4").1);
+    let import = |name: &str| {
+        room.write(
+            name,
+            &room.lbsim("import access.log haproxy.cfg --slots 4").1,
+        )
+    };
     import("old.toml");
-    let mut lines: Vec<String> = room.read("haproxy.cfg").lines().map(str::to_owned).collect();
-    for edit in drill["changes"][0]["edits"].as_array().expect("edits").iter().rev() {
-        let (line, text) = (number(&edit["line"]) as usize, edit["text"].as_str().expect("a line"));
+    let mut lines: Vec<String> = room
+        .read("haproxy.cfg")
+        .lines()
+        .map(str::to_owned)
+        .collect();
+    for edit in drill["changes"][0]["edits"]
+        .as_array()
+        .expect("edits")
+        .iter()
+        .rev()
+    {
+        let (line, text) = (
+            number(&edit["line"]) as usize,
+            edit["text"].as_str().expect("a line"),
+        );
         let replaced = number(&edit["replaces"]) as usize;
         says(text.lines().next().expect("a line"));
         lines.splice(line - 1..line - 1 + replaced, [text.to_owned()]);
@@ -172,11 +229,19 @@ fn the_three_sentences_are_true() {
     room.write("haproxy.cfg", &lines.join("\n"));
     import("new.toml");
     let run = |file: &str, times: f64, more: &str| {
-        let rate = format!("--set workload.arrivals={{poisson.rate=\"{}/s\"}}", 50.0 * times);
-        let found =
-            json(&format!("run {file} --seed 77 --replications 8 --set warmup=3s {rate} {more}"));
+        let rate = format!(
+            "--set workload.arrivals={{poisson.rate=\"{}/s\"}}",
+            50.0 * times
+        );
+        let found = json(&format!(
+            "run {file} --seed 77 --replications 8 --set warmup=3s {rate} {more}"
+        ));
         let mean = |metric: &str| number(&found["metrics"][metric]["mean"]);
-        [1.0 - mean("success_rate"), mean("latency_ms_p99"), mean("latency_ms_mean")]
+        [
+            1.0 - mean("success_rate"),
+            mean("latency_ms_p99"),
+            mean("latency_ms_mean"),
+        ]
     };
     let holds = |[failed, p99, _]: [f64; 3]| {
         failed <= 0.01 && p99 <= number(&drill["objective"][1]["bound"])
@@ -191,26 +256,48 @@ fn the_three_sentences_are_true() {
     let errors = r#"--set duration=28s --set faults=[{at="3s",for="20s",fail_fast={servers="0..1",checks="pass"}}]"#;
     is_near(run("old.toml", 1.0, errors)[0], 0.4, 0.125);
     let promised = number(&drill["accidents"][0]["with"][0]["failed_share"]);
-    assert!((run("new.toml", 1.0, errors)[0] - promised).abs() < 0.002, "{promised}: {text}");
+    assert!(
+        (run("new.toml", 1.0, errors)[0] - promised).abs() < 0.002,
+        "{promised}: {text}"
+    );
 
     let times = 1.0 + number(&drill["reserves"][1]["curves"][0]["holds"]) / 100.0;
-    says(&format!("You carry {times} times today's 50 requests/s for hours."));
-    assert!(holds(run("old.toml", times, "--set duration=200s")), "{text}");
-    assert!(!holds(run("old.toml", 1.15 * times, "--set duration=200s")), "{text}");
+    says(&format!(
+        "You carry {times} times today's 50 requests/s for hours."
+    ));
+    assert!(
+        holds(run("old.toml", times, "--set duration=200s")),
+        "{text}"
+    );
+    assert!(
+        !holds(run("old.toml", 1.15 * times, "--set duration=200s")),
+        "{text}"
+    );
 
     let with = &drill["fewest_servers"];
     let enough = number(&with["enough"]);
-    says(&format!("{enough} of your 10 servers survive all that 10 survive today"));
+    says(&format!(
+        "{enough} of your 10 servers survive all that 10 survive today"
+    ));
     let fewer = |count: f64, more: &str| format!("--set servers.0.count={count} {more}");
     let dies = r#"--set duration=28s --set faults=[{at="3s",for="20s",crash.servers="0..1"}]"#;
     assert!(holds(run("new.toml", 1.2, &fewer(enough, dies))), "{text}");
-    assert_eq!(with["too_few"]["accident"], "after all servers have failed for 5 s");
+    assert_eq!(
+        with["too_few"]["accident"],
+        "after all servers have failed for 5 s"
+    );
     let outage = r#"--set duration=28s --set warmup=8s --set faults=[{at="3s",for="5s",fail_fast.servers="100%"}]"#;
-    assert!(!holds(run("new.toml", 1.2, &fewer(enough - 3.0, outage))), "{text}");
+    assert!(
+        !holds(run("new.toml", 1.2, &fewer(enough - 3.0, outage))),
+        "{text}"
+    );
     let mean_ms = run("new.toml", 1.0, &fewer(enough, "--set duration=28s"))[2];
     is_near(mean_ms, number(&with["latency_ms_mean"]), 0.02);
     let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;
-    has(&compared, &[&format!("; {enough} of your 10 servers survive all")]);
+    has(
+        &compared,
+        &[&format!("; {enough} of your 10 servers survive all")],
+    );
 }
 
 /// They answer as the real ones: `cart` and `shop` have requests, and only the pods of `shop` end before they are told.
@@ -244,21 +331,36 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
         std::fs::set_permissions(room.path(program), PermissionsExt::from_mode(0o755))
             .expect(program);
     }
-    let path = format!("{}:{}", room.path("").display(), std::env::var("PATH").expect("a path"));
-    let drill =
-        |more: &str| run(room.command(&format!("drill -n sales {more}")).env("PATH", &path));
+    let path = format!(
+        "{}:{}",
+        room.path("").display(),
+        std::env::var("PATH").expect("a path")
+    );
+    let drill = |more: &str| {
+        run(room
+            .command(&format!("drill -n sales {more}"))
+            .env("PATH", &path))
+    };
     let (code, text, errors) =
         drill("--cluster --prometheus http://prometheus --set drill.accidents=[]");
     assert_eq!(code, 0, "{errors}");
-    let names: Vec<&str> =
-        text.lines().filter(|line| line.len() <= 5 && !line.is_empty()).collect();
+    let names: Vec<&str> = text
+        .lines()
+        .filter(|line| line.len() <= 5 && !line.is_empty())
+        .collect();
     assert_eq!(names.len(), 3, "{text}");
     has(
         &text,
-        &["shop\n  Your worst accident: ", "\nbatch\n  Left out: Prometheus has no requests of it"],
+        &[
+            "shop\n  Your worst accident: ",
+            "\nbatch\n  Left out: Prometheus has no requests of it",
+        ],
     );
     for (more, error) in [
-        ("--cluster shoe --prometheus http://prometheus", "namespace sales has batch, cart"),
+        (
+            "--cluster shoe --prometheus http://prometheus",
+            "namespace sales has batch, cart",
+        ),
         (
             "--cluster batch --prometheus http://prometheus",
             "--cluster batch: Prometheus has no requests",

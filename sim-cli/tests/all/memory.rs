@@ -8,7 +8,11 @@ use crate::room::{Room, SILENT, has, run};
 
 /// A scenario with these lines in it.
 fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {
-    let policy = if lines.contains("[policy") { "" } else { "[policy.two_choices]" };
+    let policy = if lines.contains("[policy") {
+        ""
+    } else {
+        "[policy.two_choices]"
+    };
     format!(
         "name = \"memory\"\nreplications = 1\nduration = \"{duration}\"\nwarmup = \"0s\"\n\
          engine.sample_interval = \"{duration}\"\n\
@@ -42,7 +46,9 @@ fn estimate(text: &str) -> MemoryEstimate {
 fn runs_take_what_was_estimated() {
     let room = Room::with(&[]);
     let small = scenario(1, 2, "100ms", CALM);
-    let Some(idle) = peak_bytes(&room, &small) else { return };
+    let Some(idle) = peak_bytes(&room, &small) else {
+        return;
+    };
     let idle_estimate = estimate(&small).bytes as f64;
     let with = |lines: &str| format!("{CALM}{lines}");
     let overload = "[workload]\narrivals.poisson = { rate = \"140%\" }\n";
@@ -51,19 +57,33 @@ fn runs_take_what_was_estimated() {
             "[nodes]\ncount = 2",
             "[nodes]\ncount = { a = 1, b = 1 }\ntraffic = { a = 50, b = 1 }",
         )
-        .replace("count = 51\n", "count = { a = 1, b = 50 }\nbacklog = \"unbounded\"\n");
+        .replace(
+            "count = 51\n",
+            "count = { a = 1, b = 50 }\nbacklog = \"unbounded\"\n",
+        );
     let judged = "[health_checks]\n[outlier_ejection]\n[trust]";
     let cases = [
         ("servers", scenario(1, 30_000, "100ms", CALM)),
         (
             "a crash",
-            scenario(1, 15_000, "100ms", &with("[[faults]]\nat = '50ms'\ncrash.servers = '0..1'")),
+            scenario(
+                1,
+                15_000,
+                "100ms",
+                &with("[[faults]]\nat = '50ms'\ncrash.servers = '0..1'"),
+            ),
         ),
-        ("heap", scenario(20, 4_000, "150ms", &with("[policy.lowest_latency]"))),
+        (
+            "heap",
+            scenario(20, 4_000, "150ms", &with("[policy.lowest_latency]")),
+        ),
         ("views", scenario(100, 3_000, "120ms", CALM)),
         ("overload", scenario(1, 15_000, "200ms", overload)),
         ("a full zone", format!("zones = \"own\"\n{uneven}")),
-        ("general request loop", scenario(1, 15_000, "200ms", &format!("{overload}[trust]"))),
+        (
+            "general request loop",
+            scenario(1, 15_000, "200ms", &format!("{overload}[trust]")),
+        ),
         (
             "timeout",
             scenario(
@@ -73,15 +93,24 @@ fn runs_take_what_was_estimated() {
                 &with("timeout = \"1s\"\nretries = { max = 2, budget = 0.2 }"),
             ),
         ),
-        ("gossip", scenario(50, 1_000, "400ms", &with("[gossip]\ninterval = \"100ms\""))),
-        ("membership", scenario(400, 10, "200ms", &with("[membership]"))),
+        (
+            "gossip",
+            scenario(50, 1_000, "400ms", &with("[gossip]\ninterval = \"100ms\"")),
+        ),
+        (
+            "membership",
+            scenario(400, 10, "200ms", &with("[membership]")),
+        ),
         ("health", scenario(50, 1_000, "400ms", &with(judged))),
     ];
     let mut wrong = Vec::new();
     for (name, text) in &cases {
         let truth = peak_bytes(&room, text).expect("the system tells") - idle;
         let ratio = (estimate(text).bytes as f64 - idle_estimate) / truth;
-        println!("{name}: {:.1} MiB, estimated {ratio:.2} times that", truth / f64::from(1 << 20));
+        println!(
+            "{name}: {:.1} MiB, estimated {ratio:.2} times that",
+            truth / f64::from(1 << 20)
+        );
         if !(0.9..2.5).contains(&ratio) {
             wrong.push(format!("{name}: {ratio:.2}"));
         }
@@ -100,7 +129,10 @@ fn runs_too_large_for_the_machine_are_refused_and_leave_nothing_behind() {
         let arguments = format!("{command} s.toml --set replications=1000000");
         let (code, _, stderr) = room.lbsim(&arguments);
         assert_eq!(code, 2, "{stderr}");
-        has(&stderr, &["replications: the results of all runs", "write at most"]);
+        has(
+            &stderr,
+            &["replications: the results of all runs", "write at most"],
+        );
         assert!(!room.path("out").exists());
     }
 }

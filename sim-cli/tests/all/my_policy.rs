@@ -23,10 +23,19 @@ fn every_command_knows_the_policy() {
          axes.policy = [\"memory\", { memory = { samples = 3 } }, \"random\"]\n",
     );
     for (arguments, expected) in [
-        ("list policies", &["memory\nThe least", "\nsamples ", "\ntwo_choices\n"][..]),
+        (
+            "list policies",
+            &["memory\nThe least", "\nsamples ", "\ntwo_choices\n"][..],
+        ),
         ("list keys", &["\npolicy.memory.samples "]),
-        ("check base.toml --set policy=memory", &["\npolicies   memory\n"]),
-        ("run base.toml --set policy=[\"random\",\"memory\"]", &["latency_ms_p99: memory is best"]),
+        (
+            "check base.toml --set policy=memory",
+            &["\npolicies   memory\n"],
+        ),
+        (
+            "run base.toml --set policy=[\"random\",\"memory\"]",
+            &["latency_ms_p99: memory is best"],
+        ),
         // Policies with other parameters have runs of their own.
         ("sweep sweep.toml --out out", &["9 runs", "memory-2"]),
         ("compare out", &["\n    memory-2 "]),
@@ -45,7 +54,10 @@ fn results_belong_to_the_program_that_made_them() {
     let room = Room::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
     let changed = room.path("changed");
     std::fs::copy(program(), &changed).expect("copied");
-    let mut file = std::fs::OpenOptions::new().append(true).open(&changed).expect("a file");
+    let mut file = std::fs::OpenOptions::new()
+        .append(true)
+        .open(&changed)
+        .expect("a file");
     std::io::Write::write_all(&mut file, b"x").expect("written");
     drop(file);
     let mut runs = Vec::new();
@@ -62,14 +74,21 @@ fn results_belong_to_the_program_that_made_them() {
 fn the_guide_shows_the_example_and_its_commands_work() {
     let guide = std::fs::read_to_string(format!("{ROOT}/docs/custom-policy.md")).expect("a guide");
     let (_, code) = EXAMPLE.split_once("\n\n").expect("a description");
-    assert!(guide.contains(&format!("```rust\n{code}```")), "the guide shows another example");
+    assert!(
+        guide.contains(&format!("```rust\n{code}```")),
+        "the guide shows another example"
+    );
     let start = "$ cargo run --release --example my_policy -- ";
     let commands = guide.lines().filter_map(|line| line.strip_prefix(start));
     let commands: Vec<&str> = commands.collect();
     assert!(!commands.is_empty());
     for command in commands {
         let shorter = "--set duration=300ms --set warmup=50ms --replications 1";
-        let more = if command.starts_with("run") { shorter } else { "" };
+        let more = if command.starts_with("run") {
+            shorter
+        } else {
+            ""
+        };
         let (code, _, stderr) = output(&program(), Path::new(ROOT), &format!("{command} {more}"));
         assert_eq!(code, 0, "{command}: {stderr}");
     }

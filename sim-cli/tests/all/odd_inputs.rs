@@ -10,7 +10,11 @@ const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[serve
     capacity = 2\nservice.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
 
 fn full() -> Stdio {
-    File::options().write(true).open("/dev/full").expect("a device").into()
+    File::options()
+        .write(true)
+        .open("/dev/full")
+        .expect("a device")
+        .into()
 }
 
 #[test]
@@ -25,15 +29,26 @@ fn messages_that_cannot_be_written_change_nothing() {
         ("run nowhere.toml", 2),
         ("sweep sweep.toml --out out", 1),
     ] {
-        let status = room.command(arguments).stdout(Stdio::null()).stderr(full()).status();
+        let status = room
+            .command(arguments)
+            .stdout(Stdio::null())
+            .stderr(full())
+            .status();
         assert_eq!(status.expect("started").code(), Some(code), "{arguments}");
     }
     assert!(room.path("out/runs.csv").exists() && room.path("out/points.csv").exists());
     for arguments in ["--help", "--version", "run --help", "list keys"] {
-        let output = room.command(arguments).stdout(full()).output().expect("started");
+        let output = room
+            .command(arguments)
+            .stdout(full())
+            .output()
+            .expect("started");
         let stderr = String::from_utf8_lossy(&output.stderr);
         let is_told = stderr.contains("cannot write to standard output");
-        assert!(output.status.code() == Some(1) && is_told, "{arguments}: {stderr}");
+        assert!(
+            output.status.code() == Some(1) && is_told,
+            "{arguments}: {stderr}"
+        );
     }
 }
 
@@ -43,9 +58,18 @@ fn traces_are_looked_at_before_a_run() {
     let room = Room::with(&[]);
     room.write("t.csv", "t_us\n500000\n1500000\n500000\n");
     for (trace, expected) in [
-        ("file = \"t.csv\"", Ok("2 requests/s, 0.0 % of the capacity, 3 per run")),
-        ("file = \"none.csv\"", Err("cannot read none.csv: No such file")),
-        ("file = \"t.csv\", time_unit = \"s\"", Err("the first request arrives at 500000s")),
+        (
+            "file = \"t.csv\"",
+            Ok("2 requests/s, 0.0 % of the capacity, 3 per run"),
+        ),
+        (
+            "file = \"none.csv\"",
+            Err("cannot read none.csv: No such file"),
+        ),
+        (
+            "file = \"t.csv\", time_unit = \"s\"",
+            Err("the first request arrives at 500000s"),
+        ),
     ] {
         let text = format!("{FLEET}arrivals.trace = {{ {trace} }}\n");
         room.write("s.toml", &text);
@@ -72,7 +96,9 @@ fn a_run_ends_before_the_memory_is_full() {
     room.write("s.toml", &text);
     let script = "ulimit -v 160000; exec \"$0\" run s.toml --threads 1 --replications 1 --quiet";
     let mut command = Command::new("sh");
-    command.args(["-c", script, env!("CARGO_BIN_EXE_lbsim")]).current_dir(room.path(""));
+    command
+        .args(["-c", script, env!("CARGO_BIN_EXE_lbsim")])
+        .current_dir(room.path(""));
     let (code, _, stderr) = run(&mut command);
     assert!(
         code == 2 && stderr.contains("at server 200; write a limit: servers.1.backlog"),
@@ -84,7 +110,9 @@ fn a_run_ends_before_the_memory_is_full() {
 fn imported(room: &Room, file: &str) -> (i32, String) {
     let script = "ulimit -d 200000; exec \"$0\" import \"$1\"";
     let mut command = Command::new("sh");
-    command.args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file]).current_dir(room.path(""));
+    command
+        .args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file])
+        .current_dir(room.path(""));
     let (code, _, said) = run(&mut command);
     (code, said)
 }
@@ -118,10 +146,15 @@ fn memory_follows_the_size_of_a_file() {
     assert_eq!(imported(&room, "cut.json").0, 2);
     let keys = list(3_000, &|i| format!("a{i}: 1"));
     let cluster = "load_assignment: {endpoints: [{lb_endpoints: [{}]}]}";
-    room.write("key.yaml", &format!("{cluster}\n? {}\n: {{{keys}}}\n", "k".repeat(100_000)));
-    for (file, expected) in
-        [("deep.json", "2000 requests"), ("long.json", "1990 requests"), ("key.yaml", "1 server")]
-    {
+    room.write(
+        "key.yaml",
+        &format!("{cluster}\n? {}\n: {{{keys}}}\n", "k".repeat(100_000)),
+    );
+    for (file, expected) in [
+        ("deep.json", "2000 requests"),
+        ("long.json", "1990 requests"),
+        ("key.yaml", "1 server"),
+    ] {
         let (code, said) = imported(&room, file);
         assert!(code == 0 && said.contains(expected), "{file}: {said}");
     }
@@ -133,10 +166,16 @@ fn files_have_other_encodings() {
     let room = Room::with(&[]);
     let write = |name: &str, bytes: &[u8]| std::fs::write(room.path(name), bytes).expect(name);
     let wide = |text: &str| -> Vec<u8> {
-        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+        format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect()
     };
     write("wide.conf", &wide("upstream u { server a; server b; }"));
-    write("old.conf", b"# f\xfcr zwei\nupstream u { server a; server b; }");
+    write(
+        "old.conf",
+        b"# f\xfcr zwei\nupstream u { server a; server b; }",
+    );
     for file in ["wide.conf", "old.conf"] {
         has(&imported(&room, file).1, &["has 2 servers"]);
     }
@@ -146,7 +185,10 @@ fn files_have_other_encodings() {
     };
     write("old.log", &(0..20).flat_map(line).collect::<Vec<u8>>());
     has(&imported(&room, "old.log").1, &["20 requests"]);
-    write("wide.toml", &wide(&format!("{FLEET}arrivals.poisson.rate = '50%'")));
+    write(
+        "wide.toml",
+        &wide(&format!("{FLEET}arrivals.poisson.rate = '50%'")),
+    );
     has(&room.prints("check wide.toml"), &["4 servers"]);
 }
 
@@ -156,12 +198,21 @@ fn files_of_others_neither_command_the_terminal_nor_change_what_is_compared() {
     let room = Room::with(&[
         (
             "name.toml",
-            &fleet.replace("[policy.random]", "[policy.\"\\u001b]0;a\\u0007\"]\nof = 'random'"),
+            &fleet.replace(
+                "[policy.random]",
+                "[policy.\"\\u001b]0;a\\u0007\"]\nof = 'random'",
+            ),
         ),
-        ("set.toml", &format!("{fleet}[[drill.accidents]]\nname = 'a'\nset.policy = 'haproxy'")),
+        (
+            "set.toml",
+            &format!("{fleet}[[drill.accidents]]\nname = 'a'\nset.policy = 'haproxy'"),
+        ),
     ]);
     let (_, stdout, stderr) = room.lbsim("run name.toml --replications 1");
     let said = stdout + &stderr;
-    assert!(said.contains("]0;a") && !said.contains(['\u{1b}', '\u{7}']), "{said}");
+    assert!(
+        said.contains("]0;a") && !said.contains(['\u{1b}', '\u{7}']),
+        "{said}"
+    );
     room.refuses("drill set.toml", "changes the policy");
 }

@@ -19,8 +19,10 @@ fn column(printed: &str) -> (&str, Vec<(&str, Vec<String>)>) {
     let (table, version) = table.rsplit_once('\n').expect("a version");
     let mut accidents: Vec<(&str, Vec<String>)> = Vec::new();
     for row in table.lines().skip_while(|line| !line.contains('─')).skip(1) {
-        let shares: Vec<&str> =
-            row.split("  ").filter_map(|cell| cell.trim().strip_suffix(" %")).collect();
+        let shares: Vec<&str> = row
+            .split("  ")
+            .filter_map(|cell| cell.trim().strip_suffix(" %"))
+            .collect();
         match shares[..] {
             [] => accidents.push((row.trim(), Vec::new())),
             [real, simulated] => {
@@ -37,12 +39,17 @@ fn column(printed: &str) -> (&str, Vec<(&str, Vec<String>)>) {
 /// `cargo xtask calibrate haproxy` has it run that one again, and write the documents.
 #[test]
 fn documents_have_the_table_of_all_accidents() {
-    let (real, folder) = (std::env::var("LBSIM_REAL"), format!("{ROOT}/data/calibration/proxies"));
+    let (real, folder) = (
+        std::env::var("LBSIM_REAL"),
+        format!("{ROOT}/data/calibration/proxies"),
+    );
     let printed = PROXIES.map(|(name, file, policy)| {
         let path = format!("{folder}/{name}.txt");
         if real.as_deref() == Ok(name) {
-            let (code, printed, errors) =
-                lbsim(&folder, &format!("prove fleet.toml {file} --all --set policy={policy}"));
+            let (code, printed, errors) = lbsim(
+                &folder,
+                &format!("prove fleet.toml {file} --all --set policy={policy}"),
+            );
             assert_eq!(code, 0, "{errors}");
             println!("{printed}");
             fs::write(&path, printed).expect("written");
@@ -50,22 +57,37 @@ fn documents_have_the_table_of_all_accidents() {
         fs::read_to_string(path).expect(name)
     });
     let (versions, columns): (Vec<_>, Vec<_>) = printed.iter().map(|own| column(own)).unzip();
-    let mut rows =
-        vec![format!("| accident | {} |\n|---|{}", versions.join(" | "), "--:|".repeat(5))];
+    let mut rows = vec![format!(
+        "| accident | {} |\n|---|{}",
+        versions.join(" | "),
+        "--:|".repeat(5)
+    )];
     for (accident, _) in columns.iter().max_by_key(|own| own.len()).expect("five") {
-        let cells = columns.iter().map(|own| own.iter().find(|(name, _)| name == accident));
+        let cells = columns
+            .iter()
+            .map(|own| own.iter().find(|(name, _)| name == accident));
         let cells = cells.map(|own| own.map_or_else(String::new, |(_, cells)| cells.join(" → ")));
-        rows.push(format!("| {accident} | {} |", cells.collect::<Vec<_>>().join(" | ")));
+        rows.push(format!(
+            "| {accident} | {} |",
+            cells.collect::<Vec<_>>().join(" | ")
+        ));
     }
     let cells = columns.iter().flatten().flat_map(|(_, cells)| cells);
-    let (all, agree) = (cells.clone().count(), cells.filter(|cell| !cell.contains('*')).count());
+    let (all, agree) = (
+        cells.clone().count(),
+        cells.filter(|cell| !cell.contains('*')).count(),
+    );
     let table = format!(
         "{}\n\nIn {agree} of {all} runs as many requests really fail as simulated; the others are bold.\n",
         rows.join("\n")
     );
     let advised = versions.iter().zip(&printed).map(|(version, printed)| {
-        let pasted = printed.lines().skip_while(|line| !line.starts_with("  A  "));
-        let lines: Vec<&str> = pasted.filter_map(|line| line.strip_prefix("       ")).collect();
+        let pasted = printed
+            .lines()
+            .skip_while(|line| !line.starts_with("  A  "));
+        let lines: Vec<&str> = pasted
+            .filter_map(|line| line.strip_prefix("       "))
+            .collect();
         let lines = if lines.is_empty() {
             "nothing".to_owned()
         } else {
@@ -80,8 +102,11 @@ fn documents_have_the_table_of_all_accidents() {
         let (before, rest) = text.split_once("<!-- table -->\n").expect("a mark");
         let (shown, after) = rest.split_once("<!-- end -->").expect("a mark");
         if real.is_ok() {
-            fs::write(path, format!("{before}<!-- table -->\n{table}<!-- end -->{after}"))
-                .expect("written");
+            fs::write(
+                path,
+                format!("{before}<!-- table -->\n{table}<!-- end -->{after}"),
+            )
+            .expect("written");
         } else {
             assert_eq!(
                 shown, table,

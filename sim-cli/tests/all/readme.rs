@@ -35,9 +35,12 @@ fn commands(document: &str) -> Vec<(&str, Option<&str>)> {
         let shown = shown.and_then(|text| text.trim_start().strip_prefix("text\n"));
         Some((command.split(" #").next()?.trim(), shown))
     };
-    let blocks = document.match_indices("\n$ ").filter_map(|(at, _)| in_block(at));
-    let cells =
-        document.lines().filter_map(|line| line.strip_suffix("` |")?.split("| `lbsim ").nth(1));
+    let blocks = document
+        .match_indices("\n$ ")
+        .filter_map(|(at, _)| in_block(at));
+    let cells = document
+        .lines()
+        .filter_map(|line| line.strip_suffix("` |")?.split("| `lbsim ").nth(1));
     blocks.chain(cells.map(|command| (command, None))).collect()
 }
 
@@ -46,12 +49,17 @@ const WHOLE_MAX_S: f64 = 2.0;
 
 /// Whether a command simulates all that it should in seconds.
 fn is_cheap(command: &str) -> bool {
-    let Some(file) = command.strip_prefix("run ").and_then(|rest| rest.split(' ').next()) else {
+    let Some(file) = command
+        .strip_prefix("run ")
+        .and_then(|rest| rest.split(' ').next())
+    else {
         return false;
     };
     let (_, summary, _) = lbsim(ROOT, &format!("check {file} --json"));
     let summary: serde_json::Value = serde_json::from_str(&summary).unwrap_or_default();
-    summary["time_s"].as_f64().is_some_and(|time_s| time_s <= WHOLE_MAX_S)
+    summary["time_s"]
+        .as_f64()
+        .is_some_and(|time_s| time_s <= WHOLE_MAX_S)
 }
 
 /// Method: long runs and sweeps are shortened by further settings, except in campaigns. Of outputs that are shortened, only
@@ -70,8 +78,15 @@ fn commands_of_the_documents_work() {
     for (name, least, outputs) in DOCUMENTS {
         let document = text(name);
         let commands = commands(&document);
-        assert!(commands.len() >= least, "{name} has lost its commands: {commands:?}");
-        assert_eq!(commands.iter().filter(|(_, shown)| shown.is_some()).count(), outputs, "{name}");
+        assert!(
+            commands.len() >= least,
+            "{name} has lost its commands: {commands:?}"
+        );
+        assert_eq!(
+            commands.iter().filter(|(_, shown)| shown.is_some()).count(),
+            outputs,
+            "{name}"
+        );
         for (command, shown) in commands {
             let shorter = "--set duration=300ms --set warmup=50ms --replications";
             let is_whole = shown.is_some() && (is_campaign || is_cheap(command));
@@ -81,12 +96,13 @@ fn commands_of_the_documents_work() {
                 // A minute in a program for tests, which have drills of small fleets.
                 ["drill", ..] if !is_campaign => continue,
                 _ if is_whole => run(command),
-                ["sweep", name @ ("systems" | "scale" | "state-sharing" | "failover")] => {
-                    run(&format!("check {name}"))
-                }
-                ["run", ..] => {
-                    run(&format!("{command} {shorter} 1 --set faults=[] --set expect={{}}"))
-                }
+                [
+                    "sweep",
+                    name @ ("systems" | "scale" | "state-sharing" | "failover"),
+                ] => run(&format!("check {name}")),
+                ["run", ..] => run(&format!(
+                    "{command} {shorter} 1 --set faults=[] --set expect={{}}"
+                )),
                 ["compare", "fleet.toml", ..] => {
                     // In JSON it does not drill.
                     let short = command.replace("fleet", "short") + " --json";
@@ -98,12 +114,16 @@ fn commands_of_the_documents_work() {
             for line in shown.unwrap_or_default().lines() {
                 let start = line.split_inclusive(": ").next().unwrap_or_default();
                 let expected = if is_whole { line } else { start };
-                assert!(printed.contains(expected), "{name} shows `{expected}`, not\n{printed}");
+                assert!(
+                    printed.contains(expected),
+                    "{name} shows `{expected}`, not\n{printed}"
+                );
             }
             if command.starts_with("new") {
                 let fleet = std::fs::read_to_string(folder.path().join("fleet.toml"));
-                let short =
-                    fleet.expect("a file").replace("\"30s\"", "\"300ms\"\nreplications = 2");
+                let short = fleet
+                    .expect("a file")
+                    .replace("\"30s\"", "\"300ms\"\nreplications = 2");
                 let short = short.replace("warmup = \"2s\"", "warmup = \"50ms\"");
                 std::fs::write(folder.path().join("short.toml"), short).expect("written");
             }

@@ -13,7 +13,9 @@ use crate::room::{Room, SMALL};
 /// The parts of a text between two others.
 fn between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {
     let parts = text.split(start).skip(1);
-    parts.map(|part| part.split_once(end).expect("an end").0).collect()
+    parts
+        .map(|part| part.split_once(end).expect("an end").0)
+        .collect()
 }
 
 /// The page of a run, and the same page made from the files of the run.
@@ -24,33 +26,56 @@ fn a_report_says_what_the_terminal_says() {
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
     let room = Room::small(&(hostile.to_owned() + &zones));
     let text = room.prints("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
-    assert!(text.ends_with("files are in out, the report is in new/run.html\n"), "{text}");
+    assert!(
+        text.ends_with("files are in out, the report is in new/run.html\n"),
+        "{text}"
+    );
     room.prints("compare out --html again.html");
     let [page, again] = ["new/run.html", "again.html"].map(|name| room.read(name));
 
     // The sentence, without marks, and a number with its interval.
     let plain = |html: &str| {
-        let texts = html.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
+        let texts = html
+            .split('<')
+            .map(|part| part.split_once('>').map_or(part, |(_, text)| text));
         texts.collect::<String>()
     };
-    let sentence = text.lines().next().expect("an answer").split_once(": ").expect("a metric").1;
+    let sentence = text
+        .lines()
+        .next()
+        .expect("an answer")
+        .split_once(": ")
+        .expect("a metric")
+        .1;
     let shown = plain(between(&page, "<h1>", "</p>")[0]);
-    assert!(sentence.split("; ").all(|part| shown.contains(part)), "{sentence}\n{shown}");
-    let p99 = text.lines().find(|line| line.contains(" latency_ms_p99")).expect("a row");
+    assert!(
+        sentence.split("; ").all(|part| shown.contains(part)),
+        "{sentence}\n{shown}"
+    );
+    let p99 = text
+        .lines()
+        .find(|line| line.contains(" latency_ms_p99"))
+        .expect("a row");
     let p99 = p99.split_whitespace().nth(1).expect("a mean");
     assert!(page.contains(&format!("<td>{p99} ms<small>± ")), "{p99}");
     assert!(
         page.contains("<code>lbsim run small.toml --set nodes.count.a=2 --html report.html</code>")
     );
     let columns = between(&page, "<th scope=\"col\" title=\"", "\"");
-    assert!(columns.ends_with(&["cross_zone_share", "zone_utilisation_max"]), "{columns:?}");
+    assert!(
+        columns.ends_with(&["cross_zone_share", "zone_utilisation_max"]),
+        "{columns:?}"
+    );
 
     // Nothing is loaded, and no text of a file is code.
     for outside in ["<img", "src=\"", "href=\"", " style=\"", "<script>alert"] {
         assert!(!page.contains(outside), "{outside}");
     }
     let policy = between(&page, "Content-Security-Policy\" content=\"", "\"")[0];
-    assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
+    assert!(
+        policy.starts_with("default-src 'none'") && !policy.contains("unsafe"),
+        "{policy}"
+    );
 
     let (body, film) = {
         let main = between(&page, "<main>", "</main>")[0];
@@ -59,14 +84,24 @@ fn a_report_says_what_the_terminal_says() {
         (before.to_owned() + after, film)
     };
     assert_eq!(body, between(&again, "<main>", "</main>")[0]);
-    let film = STANDARD.decode(between(film, "text/plain\">", "<")[0]).expect("base64");
+    let film = STANDARD
+        .decode(between(film, "text/plain\">", "<")[0])
+        .expect("base64");
     let mut bytes = Vec::new();
-    GzDecoder::new(&film[..]).read_to_end(&mut bytes).expect("gzip");
+    GzDecoder::new(&film[..])
+        .read_to_end(&mut bytes)
+        .expect("gzip");
     let header = bytes.split(|byte| *byte == b'\n').next().expect("a line");
     let header: Value = serde_json::from_slice(header).expect("JSON");
     let rows = between(&page, "<th scope=\"row\">", "<");
-    assert_eq!([&header["sides"][1]["policy"], &header["sides"][0]["policy"]], [rows[0], rows[1]]);
-    assert_eq!(header["zones"], json!([{ "name": "a", "first": 0 }, { "name": "b", "first": 5 }]));
+    assert_eq!(
+        [&header["sides"][1]["policy"], &header["sides"][0]["policy"]],
+        [rows[0], rows[1]]
+    );
+    assert_eq!(
+        header["zones"],
+        json!([{ "name": "a", "first": 0 }, { "name": "b", "first": 5 }])
+    );
 }
 
 #[test]
@@ -81,11 +116,23 @@ fn a_sweep_has_the_numbers_of_each_metric() {
     let lines = between(&page, "<script type=\"application/json\">", "</script>")[0];
     let lines: Value = serde_json::from_str(lines).expect("JSON");
     assert_eq!(lines["keys"], json!(["heartbeat.interval", "policy"]));
-    let metrics = [["latency_ms_mean", "ms"], ["utilisation", "share"], ["herd_index", "share"]];
+    let metrics = [
+        ["latency_ms_mean", "ms"],
+        ["utilisation", "share"],
+        ["herd_index", "share"],
+    ];
     assert_eq!(lines["metrics"], json!(metrics));
     let last = &lines["points"][3];
-    assert_eq!((&last["values"][0], &last["estimates"][2].is_array()), (&json!("20ms"), &true));
-    assert_eq!(between(&page, "<tbody>", "</tbody>")[0].matches("<tr>").count(), 2);
+    assert_eq!(
+        (&last["values"][0], &last["estimates"][2].is_array()),
+        (&json!("20ms"), &true)
+    );
+    assert_eq!(
+        between(&page, "<tbody>", "</tbody>")[0]
+            .matches("<tr>")
+            .count(),
+        2
+    );
 }
 
 #[test]
@@ -96,7 +143,11 @@ fn a_page_that_cannot_be_written_is_told_at_once() {
         ("small.toml", "holds something else"),
         ("small.toml/page.html", "small.toml/page.html"),
     ] {
-        for command in ["run small.toml", "compare small.toml", "sweep small.toml --out out"] {
+        for command in [
+            "run small.toml",
+            "compare small.toml",
+            "sweep small.toml --out out",
+        ] {
             room.refuses(&format!("{command} --html {html}"), reason);
         }
     }

@@ -26,8 +26,16 @@ fn somebody_on_kubernetes_learns_that_the_autoscaler_is_too_slow() {
         std::fs::read_to_string(format!("{ROOT}/sim-cli/tests/fleet.yaml")).expect("a file");
     let answer =
         |name, value| format!(r#"{{"metric": {{"lbsim": "{name}"}}, "value": [0, "{value}"]}}"#);
-    let answers = [answer("rate", 50.0), answer("busy", 0.55), answer("s_mean", 0.7)].join(",");
-    let room = Room::with(&[("fleet.yaml", &manifests), ("answers.json", &format!("[{answers}]"))]);
+    let answers = [
+        answer("rate", 50.0),
+        answer("busy", 0.55),
+        answer("s_mean", 0.7),
+    ]
+    .join(",");
+    let room = Room::with(&[
+        ("fleet.yaml", &manifests),
+        ("answers.json", &format!("[{answers}]")),
+    ]);
     let (_, scenario, said) = room.lbsim("import fleet.yaml answers.json");
     let words = "preStop terminationGracePeriodSeconds livenessProbe.timeoutSeconds readinessProbe.periodSeconds \
                  initialDelaySeconds scaleUp.pods scaleUp.every stabilizationWindowSeconds scaleDown maxReplicas minReplicas \
@@ -58,8 +66,11 @@ fn somebody_on_kubernetes_learns_that_the_autoscaler_is_too_slow() {
 #[test]
 fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
     let retried = "nginx.workload.retries.on = ['refused', 'lost', 'failed', 'timed_out']";
-    let (_, text) =
-        drilled(&fleet(retried, "count = 2, capacity = 16, service.exponential.mean = '50ms'", 50));
+    let (_, text) = drilled(&fleet(
+        retried,
+        "count = 2, capacity = 16, service.exponential.mean = '50ms'",
+        50,
+    ));
     let (first, _) = text.split_once("\n\n").expect("paragraphs");
     has(first, &["max_fails=0\n", "proxy_connect_timeout 1s;\n"]);
 }
@@ -68,7 +79,10 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
 fn servers_that_would_be_enough_crash_in_waves() {
     let servers = "count = 6, capacity = 8, service.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
     let room = fleet("kubernetes = {}", servers, 100);
-    has(&room.prints(&format!("run a.toml {QUICK}")), &["crashes in waves"]);
+    has(
+        &room.prints(&format!("run a.toml {QUICK}")),
+        &["crashes in waves"],
+    );
     let text = room.prints(&format!("run a.toml {QUICK} --set policy=nginx_least_conn"));
     has(&text, &["answers 100 %"]);
 }
@@ -77,30 +91,52 @@ fn servers_that_would_be_enough_crash_in_waves() {
 #[test]
 fn a_fleet_that_does_badly_has_no_good_mark_while_nothing_happens() {
     let policy = "kubernetes.workload.connections.per_node = 2";
-    let (answer, text) =
-        drilled(&fleet(policy, "count = 4, capacity = 2, service.constant.mean = '100ms'", 50));
-    let calm = text.lines().find(|line| line.trim_start().starts_with("nothing happens"));
+    let (answer, text) = drilled(&fleet(
+        policy,
+        "count = 4, capacity = 2, service.constant.mean = '100ms'",
+        50,
+    ));
+    let calm = text
+        .lines()
+        .find(|line| line.trim_start().starts_with("nothing happens"));
     let mark = calm.and_then(|line| line.chars().find(|c| "✓✗~".contains(*c)));
     assert!(answer.contains("does badly") && mark == Some('✗'), "{text}");
 }
 
 #[test]
 fn connections_and_kinds_of_requests_are_named() {
-    let room =
-        fleet("haproxy = {}", "count = 6, capacity = 8, service.exponential.mean = '200ms'", 100);
-    let run =
-        |keys: &str| room.lbsim(&format!("run a.toml {QUICK} --set duration=30s --set {keys}")).1;
+    let room = fleet(
+        "haproxy = {}",
+        "count = 6, capacity = 8, service.exponential.mean = '200ms'",
+        100,
+    );
+    let run = |keys: &str| {
+        room.lbsim(&format!(
+            "run a.toml {QUICK} --set duration=30s --set {keys}"
+        ))
+        .1
+    };
     has(
         &run("max_connections=20"),
         &["all 20 connections of a load balancer are in use while servers have room; others wait"],
     );
     let wave = "servers.0.handshake=400ms --set workload.connections.per_node=3000 --set workload.timeout=2s \
                 --set faults=[{at=\"9s\",reconnect.clients=3000}]";
-    has(&run(wave), &["servers are busy with new connections", "3000 clients back within 1 s"]);
+    has(
+        &run(wave),
+        &[
+            "servers are busy with new connections",
+            "3000 clients back within 1 s",
+        ],
+    );
     let export = "requests=[{name=\"export\",share=0.01,service.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";
     has(
         &run(export),
-        &["export: 1 % of the load", "\n usual.latency_ms_p99 ", "export.latency_ms_p50 > 5000"],
+        &[
+            "export: 1 % of the load",
+            "\n usual.latency_ms_p99 ",
+            "export.latency_ms_p50 > 5000",
+        ],
     );
 }
 
@@ -115,7 +151,11 @@ fn answers_that_end_together_make_requests_pile_up_at_one_engine() {
     room.prints("run a.toml --out out");
     let series = std::fs::read_to_string(room.path("out/server_series.csv")).expect("a file");
     let mut rows = series.lines().map(|row| row.split(','));
-    let column = rows.next().and_then(|mut names| names.position(|name| name == "waiting"));
-    let longest = rows.filter_map(|mut row| row.nth(column?)?.parse::<u32>().ok()).max();
+    let column = rows
+        .next()
+        .and_then(|mut names| names.position(|name| name == "waiting"));
+    let longest = rows
+        .filter_map(|mut row| row.nth(column?)?.parse::<u32>().ok())
+        .max();
     assert!(longest > Some(100), "{longest:?}");
 }

@@ -20,7 +20,11 @@ pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
 pub fn run(command: &mut Command) -> (i32, String, String) {
     let output = command.output().expect("started");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
-    (output.status.code().expect("an exit code"), text(output.stdout), text(output.stderr))
+    (
+        output.status.code().expect("an exit code"),
+        text(output.stdout),
+        text(output.stderr),
+    )
 }
 
 /// Runs `lbsim` in a folder, with arguments that are separated by blanks.
@@ -36,7 +40,10 @@ pub fn command(folder: impl AsRef<Path>, arguments: &str) -> Command {
 pub fn command_of(program: &Path, folder: impl AsRef<Path>, arguments: &str) -> Command {
     let mut command = Command::new(program);
     let arguments = arguments.replace('\'', "");
-    command.current_dir(folder).args(arguments.split_whitespace()).env("NO_COLOR", "1");
+    command
+        .current_dir(folder)
+        .args(arguments.split_whitespace())
+        .env("NO_COLOR", "1");
     command
 }
 
@@ -47,8 +54,12 @@ pub fn has(text: &str, parts: &[&str]) {
 }
 
 pub fn files(folder: &Path) -> Vec<PathBuf> {
-    let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return Vec::new();
+    };
+    let mut paths: Vec<PathBuf> = entries
+        .map(|entry| entry.expect("readable").path())
+        .collect();
     paths.sort();
     paths
 }
@@ -69,7 +80,9 @@ impl Room {
 
     /// A folder with these files only.
     pub fn with(files: &[(&str, &str)]) -> Self {
-        let room = Self { folder: tempfile::tempdir().expect("a folder") };
+        let room = Self {
+            folder: tempfile::tempdir().expect("a folder"),
+        };
         for (name, text) in files {
             room.write(name, text);
         }
@@ -121,7 +134,11 @@ impl Room {
 
     /// Runs a command that must succeed without output.
     pub fn quietly(&self, arguments: &str) {
-        assert_eq!(self.lbsim(&format!("{arguments} --quiet")), SILENT, "{arguments}");
+        assert_eq!(
+            self.lbsim(&format!("{arguments} --quiet")),
+            SILENT,
+            "{arguments}"
+        );
     }
 
     /// Runs the sweep into `out`, which may be followed by further arguments.
@@ -138,7 +155,9 @@ impl Room {
     pub fn journal(&self, out: &str) -> Vec<String> {
         let read = |path: PathBuf| std::fs::read_to_string(path).expect("readable");
         let texts = files(&self.path(out).join("journal")).into_iter().map(read);
-        texts.flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
+        texts
+            .flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>())
+            .collect()
     }
 
     /// The tables of a finished sweep, by name.
@@ -146,6 +165,9 @@ impl Room {
         let mut paths = files(&self.path(out));
         paths.retain(|path| path.extension().is_some_and(|end| end == "csv"));
         let name = |path: &Path| path.file_name().expect("a name").display().to_string();
-        paths.iter().map(|path| (name(path), std::fs::read(path).expect("readable"))).collect()
+        paths
+            .iter()
+            .map(|path| (name(path), std::fs::read(path).expect("readable")))
+            .collect()
     }
 }

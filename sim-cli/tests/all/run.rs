@@ -18,7 +18,10 @@ fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {
         if path.is_dir() {
             contents.extend(self::contents(&path));
         } else {
-            contents.insert(path.display().to_string(), fs::read(&path).expect("readable"));
+            contents.insert(
+                path.display().to_string(),
+                fs::read(&path).expect("readable"),
+            );
         }
     }
     contents
@@ -40,10 +43,18 @@ fn latencies_are_marked_if_there_is_no_steady_state() {
             "run small.toml --set workload.arrivals.poisson.rate={load} --set nodes.count={{a=1,b=1}} \
              --set servers.0.count={{a=5,b=5}} --set expect={{}}"
         ));
-        let rows = text.lines().filter(|line| line.trim_start().starts_with("latency_ms"));
+        let rows = text
+            .lines()
+            .filter(|line| line.trim_start().starts_with("latency_ms"));
         let rows: Vec<&str> = rows.filter(|line| !line.contains(": ")).collect();
-        assert!(rows.iter().any(|row| row.contains("latency_ms_mean in b")), "{text}");
-        assert!(rows.iter().all(|row| row.contains('(') == is_marked), "{load}: {text}");
+        assert!(
+            rows.iter().any(|row| row.contains("latency_ms_mean in b")),
+            "{text}"
+        );
+        assert!(
+            rows.iter().all(|row| row.contains('(') == is_marked),
+            "{load}: {text}"
+        );
     }
 }
 
@@ -52,13 +63,22 @@ fn json_is_one_object() {
     let room = Room::small(SMALL);
     let stdout = room.prints("run small.toml --json --seed 9 --replications 3");
     let object: Value = serde_json::from_str(&stdout).expect("one JSON object");
-    assert_eq!((&object["name"], &object["seed"]), (&"small".into(), &9.into()));
+    assert_eq!(
+        (&object["name"], &object["seed"]),
+        (&"small".into(), &9.into())
+    );
     assert_eq!(object["replications"], 3);
     let p99 = &object["metrics"]["latency_ms_p99"];
-    assert_eq!(*p99, object["policies"]["lowest_latency"]["metrics"]["latency_ms_p99"]);
+    assert_eq!(
+        *p99,
+        object["policies"]["lowest_latency"]["metrics"]["latency_ms_p99"]
+    );
     assert!(p99["ci_low"].as_f64() < p99["mean"].as_f64());
     let expected = &object["expect"][1];
-    assert_eq!((&expected["policy"], &expected["pass"]), (&"random".into(), &true.into()));
+    assert_eq!(
+        (&expected["policy"], &expected["pass"]),
+        (&"random".into(), &true.into())
+    );
 }
 
 #[test]
@@ -67,7 +87,9 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     let out = room.path("out");
     let [(first, manifest), (second, _)] = [1, 2].map(|threads| {
         let _ = fs::remove_dir_all(&out);
-        room.quietly(&format!("run small.toml --out out --threads {threads} --set nodes.count=3"));
+        room.quietly(&format!(
+            "run small.toml --out out --threads {threads} --set nodes.count=3"
+        ));
         fs::remove_dir_all(out.join("journal")).expect("removed");
         let mut files = contents(&out);
         let manifest = files.remove(&out.join("manifest.json").display().to_string());
@@ -77,13 +99,19 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     assert!(first == second, "the files differ");
     let manifest: Value = serde_json::from_slice(&manifest).expect("JSON");
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
-    assert_eq!(manifest["inputs"]["overrides"], serde_json::json!([["nodes.count", "3"]]));
+    assert_eq!(
+        manifest["inputs"]["overrides"],
+        serde_json::json!([["nodes.count", "3"]])
+    );
     // The latency log has as many requests as the first row of the table.
     let log = fs::read_to_string(out.join("latency/lowest_latency-r0.hlog")).expect("text");
     let encoded = log.trim().rsplit(',').next().expect("a histogram");
-    let bytes = base64::engine::general_purpose::STANDARD.decode(encoded).expect("base64");
-    let histogram: Histogram<u64> =
-        Deserializer::new().deserialize(&mut &bytes[..]).expect("a histogram");
+    let bytes = base64::engine::general_purpose::STANDARD
+        .decode(encoded)
+        .expect("base64");
+    let histogram: Histogram<u64> = Deserializer::new()
+        .deserialize(&mut &bytes[..])
+        .expect("a histogram");
     let mut runs = csv::Reader::from_path(out.join("runs.csv")).expect("readable");
     let row: BTreeMap<String, String> = runs.deserialize().next().expect("a row").expect("valid");
     assert_eq!(row["ok"], histogram.len().to_string());
@@ -124,8 +152,15 @@ fn the_exit_code_tells_what_went_wrong() {
     room.refuses("run small.toml", "happiness");
     room.write("small.toml", &SMALL.replace(">= 0.5", "< 0.5"));
     let (code, stdout, _) = room.lbsim("run small.toml --quiet");
-    assert_eq!((code, stdout.lines().count()), (1, 2), "one line for each policy");
-    assert!(stdout.starts_with("FAIL  lowest_latency: success_rate < 0.5"), "{stdout}");
+    assert_eq!(
+        (code, stdout.lines().count()),
+        (1, 2),
+        "one line for each policy"
+    );
+    assert!(
+        stdout.starts_with("FAIL  lowest_latency: success_rate < 0.5"),
+        "{stdout}"
+    );
 }
 
 /// Names of policies may have what names of files do not.

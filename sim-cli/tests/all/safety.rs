@@ -21,10 +21,19 @@ fn drill_json(room: &Room, arguments: &str) -> Value {
 #[test]
 fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
     let file = haproxy("  mode http\n  option redispatch\n  option httpchk GET /up");
-    let drill = drill_json(&Room::with(&[("haproxy.cfg", &file)]), &format!("haproxy.cfg {LOAD}"));
+    let drill = drill_json(
+        &Room::with(&[("haproxy.cfg", &file)]),
+        &format!("haproxy.cfg {LOAD}"),
+    );
     let change = &drill["changes"][0];
-    has(change["line"].as_str().expect("a change"), &["retries 2", "disable-l7-retry unless"]);
-    has(change["risks"][0].as_str().expect("a risk"), &["Only GET", "up to 3 times", "2.5 times"]);
+    has(
+        change["line"].as_str().expect("a change"),
+        &["retries 2", "disable-l7-retry unless"],
+    );
+    has(
+        change["risks"][0].as_str().expect("a risk"),
+        &["Only GET", "up to 3 times", "2.5 times"],
+    );
     for test in drill["accidents"].as_array().expect("tests") {
         let fails = |result: &Value| result["objective"] == "breaks";
         assert!(fails(&test["today"]) || !fails(&test["with"][0]), "{test}");
@@ -35,10 +44,19 @@ fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
 #[test]
 fn an_imported_tcp_backend_gets_no_http_directive() {
     let room = Room::with(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
-    room.write("fleet.toml", &room.lbsim("import haproxy.cfg --rate 40/s --slots 4").1);
-    let drill = drill_json(&room, "fleet.toml --set network.node_server.constant.mean=10ms");
+    room.write(
+        "fleet.toml",
+        &room.lbsim("import haproxy.cfg --rate 40/s --slots 4").1,
+    );
+    let drill = drill_json(
+        &room,
+        "fleet.toml --set network.node_server.constant.mean=10ms",
+    );
     let changes = drill["changes"].to_string();
-    assert!(!changes.contains("http") && !changes.contains("retry-on"), "{changes}");
+    assert!(
+        !changes.contains("http") && !changes.contains("retry-on"),
+        "{changes}"
+    );
     has(&drill["not_recommended"].to_string(), &["need HTTP"]);
 }
 
@@ -55,9 +73,26 @@ fn against_names_changed_lines_without_their_values() {
                      spec:\n  replicas: 2\n  template:\n    spec:\n      containers:\n      \
                      - args:\n        - CANARY\n        env: [{name: KEY, value: CANARY}]\n";
     for (text, expected) in [
-        (&*haproxy, &["2 of new: user\n", "5 of old: stats\n", ": http-request set-header\n"][..]),
-        (nginx, &["line 2 of new: ssl*\n", "line 6 of new: proxy_set_header\n"]),
-        (manifests, &["line 5 of new\n", "line 17 of old\n", "line 18 of new: env\n"]),
+        (
+            &*haproxy,
+            &[
+                "2 of new: user\n",
+                "5 of old: stats\n",
+                ": http-request set-header\n",
+            ][..],
+        ),
+        (
+            nginx,
+            &["line 2 of new: ssl*\n", "line 6 of new: proxy_set_header\n"],
+        ),
+        (
+            manifests,
+            &[
+                "line 5 of new\n",
+                "line 17 of old\n",
+                "line 18 of new: env\n",
+            ],
+        ),
     ] {
         let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));
         let room = Room::with(&[("old", &old), ("new", &new)]);

@@ -1,7 +1,10 @@
 //! Sweeps on the real binary. They give the same bytes on any number of threads and shards, in any order.
 
 use std::collections::BTreeMap;
-#[expect(clippy::disallowed_types, reason = "the time to start a shard is measured")]
+#[expect(
+    clippy::disallowed_types,
+    reason = "the time to start a shard is measured"
+)]
 use std::time::Instant;
 
 use crate::room::{Room, SWEEP, files, has};
@@ -42,7 +45,12 @@ fn targets_and_warm_ups_depend_on_results_alone() {
     room.sweep("whole --jobs 1");
     let whole = room.results("whole");
     let table = room.read("whole/runs.csv");
-    let count = |point: u32| table.lines().filter(|l| l.starts_with(&format!("{point},"))).count();
+    let count = |point: u32| {
+        table
+            .lines()
+            .filter(|l| l.starts_with(&format!("{point},")))
+            .count()
+    };
     let counts: Vec<usize> = (0..6).map(count).collect();
     assert!(counts.iter().any(|count| *count > 3) && counts.iter().all(|count| *count <= 20));
     for shard in ["0/3", "1/3", "2/3"] {
@@ -50,8 +58,14 @@ fn targets_and_warm_ups_depend_on_results_alone() {
     }
     room.sweep("out");
     assert!(room.results("out") == whole);
-    let (path, lines) = (&files(&room.path("whole/journal"))[0], room.journal("whole"));
-    let lost = lines.iter().rposition(|line| line.contains("\"outcome\"")).expect("a run");
+    let (path, lines) = (
+        &files(&room.path("whole/journal"))[0],
+        room.journal("whole"),
+    );
+    let lost = lines
+        .iter()
+        .rposition(|line| line.contains("\"outcome\""))
+        .expect("a run");
     let kept = [&lines[..lost], &lines[lost + 1..], &[String::new()]].concat();
     std::fs::write(path, kept.join("\n")).expect("written");
     room.sweep("whole --jobs 2");
@@ -64,14 +78,28 @@ fn the_end_says_what_was_found_and_where_it_is() {
     let room = Room::new(SWEEP);
     let folder = "files are in out/small-sweep";
     let stdout = room.prints("sweep sweep.toml");
-    has(&stdout, &["6 points, 18 runs", "two_choices", "heartbeat.interval", folder]);
+    has(
+        &stdout,
+        &[
+            "6 points, 18 runs",
+            "two_choices",
+            "heartbeat.interval",
+            folder,
+        ],
+    );
     let stdout = room.prints("sweep sweep.toml --json");
     assert_eq!(stdout.matches('\n').count(), 1);
     let object: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
-    assert_eq!((&object["runs"], &object["failed"]), (&18.into(), &0.into()));
+    assert_eq!(
+        (&object["runs"], &object["failed"]),
+        (&18.into(), &0.into())
+    );
     let point = &object["points"][5];
     assert_eq!(point["axes"]["heartbeat.interval"], "20ms");
-    assert!(point["metrics"]["latency_ms_p99"]["ci_low"].is_number(), "{point}");
+    assert!(
+        point["metrics"]["latency_ms_p99"]["ci_low"].is_number(),
+        "{point}"
+    );
 }
 
 /// Goal: the metrics of the file are shown in its order, or named; the first one judges, here and in `lbsim compare`.
@@ -84,10 +112,16 @@ fn the_file_says_which_metrics_count() {
     let text = room.prints("sweep sweep.toml --out out");
     let answer = room.prints("compare out");
     let places = asked.split(' ').map(|name| text.find(name));
-    assert!(places.clone().all(|place| place.is_some()) && places.is_sorted(), "{text}");
+    assert!(
+        places.clone().all(|place| place.is_some()) && places.is_sorted(),
+        "{text}"
+    );
     assert!(text.contains("no room here, but in points.csv: "), "{text}");
     let first = answer.lines().next().expect("a line");
-    assert!(first.starts_with("view_error_mean: ") && text.contains(first), "{first}\n{text}");
+    assert!(
+        first.starts_with("view_error_mean: ") && text.contains(first),
+        "{first}\n{text}"
+    );
 }
 
 /// Goal: the tables agree with each other. Method: means and differences are computed from `runs.csv`.
@@ -101,7 +135,10 @@ fn tables_agree_with_each_other() {
         let columns = reader.headers().expect("a header").len();
         let rows = reader.deserialize().map(|row| row.expect("equal lengths"));
         let rows: Vec<BTreeMap<String, String>> = rows.collect();
-        assert!(rows.iter().all(|row| row.len() == columns), "{name} has a column twice");
+        assert!(
+            rows.iter().all(|row| row.len() == columns),
+            "{name} has a column twice"
+        );
         rows
     };
     let (runs, points, paired) = (table("runs.csv"), table("points.csv"), table("paired.csv"));
@@ -116,7 +153,10 @@ fn tables_agree_with_each_other() {
         assert!((difference - number(&row["latency_ms_mean_diff"])).abs() < 1e-9);
         let [point, baseline] = ["point", "baseline_point"].map(|key| number(&row[key]) as usize);
         assert_eq!(points[baseline]["policy"], "random");
-        assert_eq!(points[baseline]["heartbeat.interval"], points[point]["heartbeat.interval"]);
+        assert_eq!(
+            points[baseline]["heartbeat.interval"],
+            points[point]["heartbeat.interval"]
+        );
     }
     for row in &points {
         let mean = mean(&row["point"]);
@@ -143,9 +183,17 @@ fn a_sweep_that_has_changed_keeps_what_it_can() {
 /// Goal: a shard of a large sweep starts soon and in little memory.
 /// Method: a finished shard of 100 runs is started 5 times. The fastest counts, as the machine may be busy.
 #[test]
-#[expect(clippy::disallowed_types, reason = "the time to start a shard is measured")]
+#[expect(
+    clippy::disallowed_types,
+    reason = "the time to start a shard is measured"
+)]
 fn a_shard_of_100_000_runs_starts_soon() {
-    let load = |i| format!("{{ poisson = {{ rate = \"{}%\" }} }}", 10.0 + f64::from(i) / 10.0);
+    let load = |i| {
+        format!(
+            "{{ poisson = {{ rate = \"{}%\" }} }}",
+            10.0 + f64::from(i) / 10.0
+        )
+    };
     let room = Room::new(&format!(
         "name = \"large\"\nbase = \"base.toml\"\nreplications = 200\nset.duration = \"60ms\"\n\
          [axes]\n\"workload.arrivals\" = [{}]\n",
@@ -158,7 +206,11 @@ fn a_shard_of_100_000_runs_starts_soon() {
         let (_, stdout, _) = room.lbsim("sweep sweep.toml --shard 7/1000 --out out --json");
         fastest_s = fastest_s.min(started.elapsed().as_secs_f64());
         let told: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
-        assert_eq!((&told["runs"], &told["reused"]), (&100.into(), &100.into()), "{told}");
+        assert_eq!(
+            (&told["runs"], &told["reused"]),
+            (&100.into(), &100.into()),
+            "{told}"
+        );
         let peak = told["peak_memory_bytes"].as_u64();
         assert!(peak.is_none_or(|bytes| bytes < 30_000_000), "{told}");
     }

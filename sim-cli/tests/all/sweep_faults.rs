@@ -16,7 +16,10 @@ fn refused(room: &Room, name: &str, text: &str) {
     room.write("sweep.toml", text);
     let (code, stdout, stderr) = room.lbsim("sweep sweep.toml --out out");
     assert_eq!((code, stdout.as_str()), (2, ""), "{name}: {stderr}");
-    assert!(!room.path("out").exists(), "{name} has left something behind");
+    assert!(
+        !room.path("out").exists(),
+        "{name} has left something behind"
+    );
     insta::assert_snapshot!(name, stderr);
 }
 
@@ -33,19 +36,29 @@ fn every_fault_of_a_sweep_file_is_shown_with_its_line() {
 fn faults_of_single_points_name_the_point() {
     let room = Room::new("");
     let refused = |name, axes| {
-        refused(&room, name, &format!("name = \"x\"\nbase = \"base.toml\"\n{axes}\n"));
+        refused(
+            &room,
+            name,
+            &format!("name = \"x\"\nbase = \"base.toml\"\n{axes}\n"),
+        );
     };
     refused(
         "single_points",
         "[axes]\nnodes.count = [1, 4]\nheartbeat.fanout = [\"all\", { random = 3 }]",
     );
-    refused("no_point_left", "[axes]\nnodes.count = [1, 4]\n[[exclude]]\nnodes.count = [1, 4]");
+    refused(
+        "no_point_left",
+        "[axes]\nnodes.count = [1, 4]\n[[exclude]]\nnodes.count = [1, 4]",
+    );
     refused(
         "rule_that_matches_nothing",
         "[[zip]]\nnodes.count = [1, 4]\nservers.0.count = [2, 8]\n\
          [[exclude]]\nnodes.count = 1\nservers.0.count = 8",
     );
-    room.write("base.toml", &room.read("base.toml").replace("\"5ms\"", "\"5mz\""));
+    room.write(
+        "base.toml",
+        &room.read("base.toml").replace("\"5ms\"", "\"5mz\""),
+    );
     refused("base_with_faults", "[axes]\nnodes.count = [1, 4]");
 }
 
@@ -67,10 +80,22 @@ fn folders_with_other_content_are_left_alone() {
     room.write("mine/notes.txt", "mine");
     room.write("other.toml", &SWEEP.replace("small-sweep", "other"));
     for (arguments, reason) in [
-        ("sweep other.toml --out out", "`out` holds the results of another sweep"),
-        ("run base.toml --out out", "`out` holds the results of another sweep"),
-        ("sweep sweep.toml --out run", "`run` holds the results of a scenario"),
-        ("sweep sweep.toml --out mine", "`mine` holds files that lbsim has not written"),
+        (
+            "sweep other.toml --out out",
+            "`out` holds the results of another sweep",
+        ),
+        (
+            "run base.toml --out out",
+            "`out` holds the results of another sweep",
+        ),
+        (
+            "sweep sweep.toml --out run",
+            "`run` holds the results of a scenario",
+        ),
+        (
+            "sweep sweep.toml --out mine",
+            "`mine` holds files that lbsim has not written",
+        ),
     ] {
         let before = files(&room.path("out"));
         room.refuses(arguments, reason);
@@ -123,7 +148,11 @@ fn results_that_contradict_each_other_are_refused() {
     // Its checksum is wrong, so it does not count.
     fs::write(path, &other).expect("written");
     assert_eq!(room.lbsim("compare a b"), room.lbsim("compare a"));
-    let (_, value) = other.lines().next().and_then(|line| line.split_once(",{")).expect("a run");
+    let (_, value) = other
+        .lines()
+        .next()
+        .and_then(|line| line.split_once(",{"))
+        .expect("a run");
     let value = format!("{{{}", value.trim_end_matches(']'));
     let sum = other.split('"').nth(3).expect("a checksum");
     let right = bench_harness::sweep::identity::digest(value.as_bytes());
@@ -170,12 +199,23 @@ fn a_full_disk_is_reported_and_the_sweep_can_be_resumed() {
     // lbsim inherits the ignored signal, so writing fails instead.
     let script = "trap '' XFSZ; ulimit -f 1; exec \"$0\" sweep sweep.toml --out out --quiet";
     let mut limited = Command::new("sh");
-    limited.args(["-c", script, env!("CARGO_BIN_EXE_lbsim")]).current_dir(room.path("."));
+    limited
+        .args(["-c", script, env!("CARGO_BIN_EXE_lbsim")])
+        .current_dir(room.path("."));
     let (code, _, stderr) = run(&mut limited);
     assert_eq!(code, 75, "{stderr}");
-    has(&stderr, &["cannot write `out/journal", "every run that was finished is kept"]);
+    has(
+        &stderr,
+        &[
+            "cannot write `out/journal",
+            "every run that was finished is kept",
+        ],
+    );
     let is_there = |line: &String| room.journal("out").contains(line);
-    assert!(before.iter().all(is_there), "what was finished is not as it was");
+    assert!(
+        before.iter().all(is_there),
+        "what was finished is not as it was"
+    );
     room.sweep("out");
     assert!(room.results("out") == room.results("whole"));
 }
@@ -195,15 +235,25 @@ fn a_read_only_folder_is_reported_and_can_be_read() {
     "#;
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script]);
-    let output = command.arg(env!("CARGO_BIN_EXE_lbsim")).current_dir(room.path(".")).output();
+    let output = command
+        .arg(env!("CARGO_BIN_EXE_lbsim"))
+        .current_dir(room.path("."))
+        .output();
     let Some(output) = output.ok().filter(|output| output.status.success()) else {
         eprintln!("skipped: this system lets no test mount");
         return;
     };
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "code 2\ncode 0\ncode 0\n", "{stderr}");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "code 2\ncode 0\ncode 0\n",
+        "{stderr}"
+    );
     assert!(stderr.contains("cannot write `out/journal"), "{stderr}");
-    assert_eq!(room.read("joined.json"), room.lbsim("compare whole --json").1);
+    assert_eq!(
+        room.read("joined.json"),
+        room.lbsim("compare whole --json").1
+    );
 }
 
 /// Goal: `kill -9` at any moment loses no finished run, and the resumed sweep gives the same bytes.
@@ -229,7 +279,10 @@ fn a_sweep_killed_again_and_again_ends_with_the_same_bytes() {
         child.kill().expect("killed");
         killed += u32::from(!child.wait().expect("ended").success());
         let now: BTreeSet<String> = room.journal("out").into_iter().collect();
-        assert!(now.is_superset(&kept), "round {round}: a finished run is gone");
+        assert!(
+            now.is_superset(&kept),
+            "round {round}: a finished run is gone"
+        );
         kept = now;
         if round % 5 == 4
             && let Some(path) = files(&room.path("out/journal")).pop()
@@ -240,7 +293,10 @@ fn a_sweep_killed_again_and_again_ends_with_the_same_bytes() {
             kept = room.journal("out").into_iter().collect();
         }
     }
-    assert!(killed >= KILLS / 2, "only {killed} of {KILLS} rounds did not end before the kill");
+    assert!(
+        killed >= KILLS / 2,
+        "only {killed} of {KILLS} rounds did not end before the kill"
+    );
     let (code, stdout, stderr) = room.lbsim("sweep sweep.toml --out out --quiet");
     assert_eq!((code, stdout.as_str()), (0, ""), "{stderr}");
     assert!(room.results("out") == whole, "after {killed} kills");
@@ -259,13 +315,22 @@ fn an_interrupted_sweep_says_how_to_go_on() {
         while journals() == begun {
             sleep(Duration::from_millis(5));
         }
-        let killed = Command::new("kill").args([signal, &child.id().to_string()]).status();
+        let killed = Command::new("kill")
+            .args([signal, &child.id().to_string()])
+            .status();
         assert!(killed.expect("kill is there").success());
         let output = child.wait_with_output().expect("ended");
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0), "{stderr}");
+        assert_eq!(
+            (output.status.code(), output.stdout.len()),
+            (Some(code), 0),
+            "{stderr}"
+        );
         assert!(stderr.contains("the same command goes on"), "{stderr}");
     }
     let left = files(&room.path("out"));
-    assert_eq!(left, ["journal", "manifest.json"].map(|name| room.path("out").join(name)));
+    assert_eq!(
+        left,
+        ["journal", "manifest.json"].map(|name| room.path("out").join(name))
+    );
 }

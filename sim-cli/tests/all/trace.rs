@@ -21,12 +21,20 @@ const READERS: &str =
 fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
     let key = |key: &str| format!("workload.arrivals.trace.{key}");
     let mut overrides = vec![
-        (key("file"), toml::Value::from(&*file.to_string_lossy()).to_string()),
+        (
+            key("file"),
+            toml::Value::from(&*file.to_string_lossy()).to_string(),
+        ),
         (key("format"), format!("\"{format}\"")),
     ];
-    let settings = settings.split_whitespace().filter_map(|setting| setting.split_once('='));
+    let settings = settings
+        .split_whitespace()
+        .filter_map(|setting| setting.split_once('='));
     overrides.extend(settings.map(|(name, value)| (key(name), value.to_owned())));
-    if overrides.iter().any(|(key, value)| value == "\"mooncake\"" || key.ends_with(".prompt")) {
+    if overrides
+        .iter()
+        .any(|(key, value)| value == "\"mooncake\"" || key.ends_with(".prompt"))
+    {
         overrides.push(("servers".to_owned(), READERS.to_owned()));
     }
     let scenario = Scenario::parse(SCENARIO, &overrides, &|_| Err(String::new()));
@@ -44,7 +52,9 @@ fn requests(traces: &Traces, file: &Path, config: &TraceConfig) -> Result<String
     let mut text = String::new();
     while let Some(record) = trace.next()? {
         let service = record.service_ns.map_or_else(String::new, us);
-        let key = record.key.map_or_else(String::new, |key| format!("{key:016x}"));
+        let key = record
+            .key
+            .map_or_else(String::new, |key| format!("{key:016x}"));
         let at = us(record.at_ns);
         let _ = match record.prompt.map(|number| prompts[number as usize].tokens) {
             Some([prompt, output]) => writeln!(text, "{at},{key},{prompt},{output}"),
@@ -58,7 +68,9 @@ fn notes(traces: &Traces, file: &Path) -> String {
     let notes = traces.skipped();
     let notes = notes.iter().filter(|trace| trace.is_news());
     let file = file.to_string_lossy();
-    notes.map(|note| format!("note: {note}\n").replace(&*file, "FILE")).collect()
+    notes
+        .map(|note| format!("note: {note}\n").replace(&*file, "FILE"))
+        .collect()
 }
 
 #[derive(serde::Deserialize)]
@@ -76,7 +88,12 @@ struct TraceCase {
 fn every_format_is_read() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let mut found = String::new();
-    for TraceCase { format, settings, text } in &built_in(include_str!("../traces.toml"), "trace") {
+    for TraceCase {
+        format,
+        settings,
+        text,
+    } in &built_in(include_str!("../traces.toml"), "trace")
+    {
         let title = format!("{format} {settings}");
         let title = title.trim_end();
         fs::write(file.path(), text).expect("written");
@@ -100,7 +117,11 @@ fn every_sample_is_read() {
         ("mooncake", "mooncake.jsonl", false),
     ] {
         let file = Path::new(ROOT).join("data/traces").join(name);
-        let settings = if format == "csv" { "service=service_us key=key" } else { "" };
+        let settings = if format == "csv" {
+            "service=service_us key=key"
+        } else {
+            ""
+        };
         let traces = lbsim_answers::traces();
         let requests = requests(&traces, &file, &config(&file, format, settings)).expect(name);
         assert_eq!(requests.lines().count(), 240, "{name}");

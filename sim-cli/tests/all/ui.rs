@@ -22,23 +22,40 @@ struct Ui {
 
 impl Drop for Ui {
     fn drop(&mut self) {
-        self.process.kill().and_then(|()| self.process.wait()).expect("ended");
+        self.process
+            .kill()
+            .and_then(|()| self.process.wait())
+            .expect("ended");
     }
 }
 
 impl Ui {
     fn new(scenario: &str) -> Self {
         let trace = "t_us\n0\n5\n600\n";
-        let room = Room::with(&[("own.toml", scenario), ("own.csv", trace), ("other.csv", trace)]);
+        let room = Room::with(&[
+            ("own.toml", scenario),
+            ("own.csv", trace),
+            ("other.csv", trace),
+        ]);
         let mut process = room.command("ui own.toml --no-open");
         let mut process = process.stdout(Stdio::piped()).spawn().expect("started");
         let mut address = String::new();
         let stdout = process.stdout.take().expect("a pipe");
-        BufReader::new(stdout).read_line(&mut address).expect("an address");
-        let address = address.trim().strip_prefix("http://127.0.0.1:").expect("this computer");
+        BufReader::new(stdout)
+            .read_line(&mut address)
+            .expect("an address");
+        let address = address
+            .trim()
+            .strip_prefix("http://127.0.0.1:")
+            .expect("this computer");
         let (port, token) = address.split_once("/#").expect("a token");
         let (port, token) = (port.parse().expect("a port"), token.to_owned());
-        Self { room, process, port, token }
+        Self {
+            room,
+            process,
+            port,
+            token,
+        }
     }
 
     /// Sends any text.
@@ -75,10 +92,15 @@ impl Ui {
         let mut frames = film.split_off(end + 1);
         let header: Value = serde_json::from_slice(&film).expect("JSON");
         // Fleets behind each other have servers of their own, policies the same.
-        let servers =
-            |side: &Value| side["fleet"]["servers"].as_u64().or(header["servers"].as_u64());
+        let servers = |side: &Value| {
+            side["fleet"]["servers"]
+                .as_u64()
+                .or(header["servers"].as_u64())
+        };
         let sides = header["sides"].as_array().expect("a list").iter();
-        let size: u64 = sides.map(|side| 24 + 5 * servers(side).expect("a number")).sum();
+        let size: u64 = sides
+            .map(|side| 24 + 5 * servers(side).expect("a number"))
+            .sum();
         let length = header["frames"].as_u64().expect("a number") * size;
         let last = frames.split_off(length as usize);
         (header, frames, serde_json::from_slice(&last).expect("JSON"))
@@ -94,9 +116,16 @@ fn answer(mut stream: TcpStream) -> (u16, String, Vec<u8>) {
     let mut bytes = Vec::new();
     // A refused request may end with a reset.
     let _ = stream.read_to_end(&mut bytes);
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").unwrap_or_default();
+    let end = bytes
+        .windows(4)
+        .position(|four| four == b"\r\n\r\n")
+        .unwrap_or_default();
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
+    let status = head
+        .split(' ')
+        .nth(1)
+        .and_then(|status| status.parse().ok())
+        .unwrap_or(0);
     (status, head, bytes.split_off((end + 4).min(bytes.len())))
 }
 
@@ -105,7 +134,10 @@ fn only_its_own_page_is_answered() {
     let ui = Ui::new(SMALL);
     let (port, token) = (ui.port, &ui.token);
     assert_eq!(token.len(), 32, "128 bits");
-    assert!(TcpStream::connect(("127.0.0.2", port)).is_err(), "it has one address");
+    assert!(
+        TcpStream::connect(("127.0.0.2", port)).is_err(),
+        "it has one address"
+    );
     let host = format!("Host: 127.0.0.1:{port}\r\n");
     let key = format!("X-Lbsim-Token: {token}\r\n");
     let choices = |headers: &str| format!("GET /choices HTTP/1.1\r\n{headers}\r\n");
@@ -113,24 +145,53 @@ fn only_its_own_page_is_answered() {
     for (text, expected) in [
         (choices(&format!("{host}{key}")), 200),
         (
-            choices(&format!("Host: localhost:{port}\r\nOrigin: http://127.0.0.1:{port}\r\n{key}")),
+            choices(&format!(
+                "Host: localhost:{port}\r\nOrigin: http://127.0.0.1:{port}\r\n{key}"
+            )),
             200,
         ),
         (choices(&host), 403),
-        (choices(&format!("{host}X-Lbsim-Token: {}\r\n", token.replace(|_| true, "0"))), 403),
-        (choices(&format!("{host}X-Lbsim-Token: {}\r\n", &token[1..])), 403),
+        (
+            choices(&format!(
+                "{host}X-Lbsim-Token: {}\r\n",
+                token.replace(|_| true, "0")
+            )),
+            403,
+        ),
+        (
+            choices(&format!("{host}X-Lbsim-Token: {}\r\n", &token[1..])),
+            403,
+        ),
         (choices(&key), 403),
         (choices(&format!("Host: evil.example:{port}\r\n{key}")), 403),
-        (choices(&format!("{host}{key}Origin: http://evil.example\r\n")), 403),
+        (
+            choices(&format!("{host}{key}Origin: http://evil.example\r\n")),
+            403,
+        ),
         (choices(&format!("{host}{key}Origin: null\r\n")), 403),
-        ("GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n".to_owned(), 403),
+        (
+            "GET / HTTP/1.1\r\nHost: evil.example\r\n\r\n".to_owned(),
+            403,
+        ),
         (format!("GET /own.toml HTTP/1.1\r\n{host}{key}\r\n"), 404),
         (format!("OPTIONS /film HTTP/1.1\r\n{host}\r\n"), 403),
         (format!("GET /film HTTP/1.1\r\n{host}{key}\r\n"), 404),
-        (format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: 33554433\r\n\r\n"), 413),
-        (format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: -1\r\n\r\n"), 400),
-        (format!("POST /run HTTP/1.1\r\n{host}{key}Transfer-Encoding: chunked\r\n\r\n"), 411),
-        (format!("POST /film HTTP/1.1\r\n{host}{key}Content-Length: 2\r\n\r\n{{}}"), 400),
+        (
+            format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: 33554433\r\n\r\n"),
+            413,
+        ),
+        (
+            format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: -1\r\n\r\n"),
+            400,
+        ),
+        (
+            format!("POST /run HTTP/1.1\r\n{host}{key}Transfer-Encoding: chunked\r\n\r\n"),
+            411,
+        ),
+        (
+            format!("POST /film HTTP/1.1\r\n{host}{key}Content-Length: 2\r\n\r\n{{}}"),
+            400,
+        ),
         (choices(&format!("Long: {long}\r\n")), 431),
         ("\0\u{1}nonsense\r\n\r\n".to_owned(), 400),
     ] {
@@ -141,8 +202,15 @@ fn only_its_own_page_is_answered() {
     let (status, head, page) = answer(ui.send(format!("GET / HTTP/1.1\r\n{host}\r\n").as_bytes()));
     let page = String::from_utf8(page).expect("UTF-8");
     assert!(status == 200 && page.contains("</html>") | page.contains("<script>"));
-    assert!(!page.contains(token.as_str()), "who reads the page has no token");
-    let policy = ["default-src 'none'", "frame-ancestors 'none'", "script-src 'sha256-"];
+    assert!(
+        !page.contains(token.as_str()),
+        "who reads the page has no token"
+    );
+    let policy = [
+        "default-src 'none'",
+        "frame-ancestors 'none'",
+        "script-src 'sha256-",
+    ];
     has(&head, &[&policy[..], &["nosniff", "no-store"]].concat());
     assert!(!head.contains("unsafe"), "{head}");
 }
@@ -160,8 +228,13 @@ fn other_users_get_no_token_and_lock_nobody_out() {
     let path = ui.room.path("");
     run(Command::new("chmod").arg("+x").arg(path.join("xdg-open")));
     let path = format!("{}:{}", path.display(), env::var("PATH").expect("a path"));
-    let mut server =
-        ui.room.command("ui").env("PATH", path).stdout(Stdio::null()).spawn().expect("started");
+    let mut server = ui
+        .room
+        .command("ui")
+        .env("PATH", path)
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("started");
     let opened = ui.room.path("opened");
     let has_opened = (0..500).any(|_| {
         thread::sleep(Duration::from_millis(20));
@@ -180,23 +253,40 @@ fn other_users_get_no_token_and_lock_nobody_out() {
 fn no_request_ends_the_server() {
     let mut ui = Ui::new("this is no scenario");
     let (status, choices) = ui.ask("GET /choices", "");
-    assert_eq!((status, &choices["own"]["toml"]), (200, &"this is no scenario".into()));
+    assert_eq!(
+        (status, &choices["own"]["toml"]),
+        (200, &"this is no scenario".into())
+    );
     let film = |toml: &str, edits: Value, sides: Value| {
         json!({ "toml": toml, "edits": edits, "sides": sides }).to_string()
     };
     let none = || json!([]);
     let long = SMALL.replace("\"2s\"", "\"500h\"");
     let trace = |file: &str| {
-        SMALL.replace("poisson = { rate = \"60%\" }", &format!("trace = {{ file = \"{file}\" }}"))
+        SMALL.replace(
+            "poisson = { rate = \"60%\" }",
+            &format!("trace = {{ file = \"{file}\" }}"),
+        )
     };
-    let quantiles =
-        SMALL.replace("exponential = { mean = \"10ms\" }", "empirical = { file = \"other.csv\" }");
+    let quantiles = SMALL.replace(
+        "exponential = { mean = \"10ms\" }",
+        "empirical = { file = \"other.csv\" }",
+    );
     for (body, part) in [
         (film("name = ", none(), none()), "not TOML"),
         (film(&"[".repeat(100_000), none(), none()), "not TOML"),
-        (film(&SMALL.replace("2s", "\u{1f980}"), none(), none()), "duration"),
-        (film(SMALL, json!([{ "set": "a.b.c", "to": "1" }]), none()), "a"),
-        (film(SMALL, json!([{ "remove": "faults.7" }]), none()), "cannot be changed"),
+        (
+            film(&SMALL.replace("2s", "\u{1f980}"), none(), none()),
+            "duration",
+        ),
+        (
+            film(SMALL, json!([{ "set": "a.b.c", "to": "1" }]), none()),
+            "a",
+        ),
+        (
+            film(SMALL, json!([{ "remove": "faults.7" }]), none()),
+            "cannot be changed",
+        ),
         (film(SMALL, none(), json!(["randon"])), "random"),
         (film(SMALL, none(), json!(["ring_hash", "random"])), "keys"),
         (film(SMALL, none(), json!(["random", "random"])), "twice"),
@@ -207,7 +297,10 @@ fn no_request_ends_the_server() {
     ] {
         let (status, errors) = ui.ask("POST /film", &body);
         assert_eq!(status, 422, "{errors}");
-        assert!(errors["errors"].to_string().contains(part), "{part}: {errors}");
+        assert!(
+            errors["errors"].to_string().contains(part),
+            "{part}: {errors}"
+        );
     }
     let none_there = json!({ "toml": SMALL, "run": 2 }).to_string();
     assert_eq!(ui.ask("POST /film", &none_there).0, 422);
@@ -215,8 +308,16 @@ fn no_request_ends_the_server() {
     // The place of an error is that in the editor.
     let (_, errors) = ui.ask("POST /run", &of(&SMALL.replace("count = 2", "count = 0")));
     let error = &errors["errors"][0];
-    assert_eq!([&error["line"], &error["column"], &error["end_column"]], [12, 9, 10], "{errors}");
-    assert_eq!(ui.process.try_wait().expect("a process"), None, "it goes on");
+    assert_eq!(
+        [&error["line"], &error["column"], &error["end_column"]],
+        [12, 9, 10],
+        "{errors}"
+    );
+    assert_eq!(
+        ui.process.try_wait().expect("a process"),
+        None,
+        "it goes on"
+    );
 }
 
 #[test]
@@ -226,17 +327,26 @@ fn a_film_ends_with_what_run_says() {
         { "add": "faults", "to": "{ at = '1s', for = '500ms', crash = { servers = '3..4', silent = true } }" }]);
     let sides = json!(["random", "haproxy_leastconn"]);
     let (header, frames, last) = ui.film(&json!({ "toml": SMALL, "edits": edits, "sides": sides }));
-    assert_eq!([&header["servers"], &header["frames"], &header["nodes"]], [10, 40, 2]);
+    assert_eq!(
+        [&header["servers"], &header["frames"], &header["nodes"]],
+        [10, 40, 2]
+    );
     assert_eq!(header["sides"][1]["policy"], "haproxy_leastconn");
     let held = |key: &str| [&header["sides"][0][key], &header["sides"][1][key]].map(Value::as_f64);
     // HAProxy retries three times, and no server reports to it.
     assert_eq!(held("retries"), [Some(0.0), Some(3.0)]);
     assert_eq!(held("heartbeat_ms"), [Some(100.0), None]);
     let event = &header["events"][0];
-    assert_eq!((&event["kind"], &event["ids"]), (&"crash".into(), &json!([[3, 3]])));
+    assert_eq!(
+        (&event["kind"], &event["ids"]),
+        (&"crash".into(), &json!([[3, 3]]))
+    );
     // Server 3 hangs from 1 s to 1.5 s.
     let state = |frame: usize, side: usize| frames[(2 * frame + side) * 74 + 24 + 5 * 3 + 4];
-    assert_eq!([state(18, 0), state(25, 0), state(25, 1), state(35, 1)], [0, 2, 2, 0]);
+    assert_eq!(
+        [state(18, 0), state(25, 0), state(25, 1), state(35, 1)],
+        [0, 2, 2, 0]
+    );
 
     let toml = header["scenario"].as_str().expect("a text");
     ui.room.write("saved.toml", toml);
@@ -251,7 +361,10 @@ fn a_film_ends_with_what_run_says() {
     let (status, shown) = ui.ask("POST /run", &of(toml));
     assert_eq!((status, &shown["policies"]), (200, &run["policies"]));
     let summary = ui.room.prints("run saved.toml");
-    assert!(summary.starts_with(shown["text"].as_str().expect("a text")), "{summary}");
+    assert!(
+        summary.starts_with(shown["text"].as_str().expect("a text")),
+        "{summary}"
+    );
 }
 
 /// Goal: the page hears of accidents before the line, and of both as `lbsim drill` says it. The film of an accident can be played
@@ -259,10 +372,14 @@ fn a_film_ends_with_what_run_says() {
 #[test]
 fn a_drill_says_what_it_knows_and_goes_on_beside_films() {
     let policies = "[policy.lowest_latency]\n[policy.random]";
-    let own = SMALL.replace(policies, "[policy.haproxy_leastconn]").replace("60%", "100/s");
+    let own = SMALL
+        .replace(policies, "[policy.haproxy_leastconn]")
+        .replace("60%", "100/s");
     let own = own + "\"haproxy_leastconn.success_rate\" = \">= 0.5\"\n";
     let ui = Ui::new(&own);
-    let lines = BufReader::new(ui.request("POST /drill", &of(&own))).lines().map_while(Result::ok);
+    let lines = BufReader::new(ui.request("POST /drill", &of(&own)))
+        .lines()
+        .map_while(Result::ok);
     let mut lines = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
     let played = |known: &Value| {
         let film = &known["accidents"][0]["films"][0];
@@ -280,9 +397,21 @@ fn a_drill_says_what_it_knows_and_goes_on_beside_films() {
     let [today, changed] = played(&advice).map(|answered| 1.0 - answered.expect("a side"));
     assert!(changed < today / 2.0, "{changed} fail instead of {today}");
     let [worst, step] = [&advice["accidents"][0], &advice["steps"][0]];
-    let said = [&worst["title"], &worst["outcome"], &step["what"], &step["lines"][0]];
+    let said = [
+        &worst["title"],
+        &worst["outcome"],
+        &step["what"],
+        &step["lines"][0],
+    ];
     let said = said.map(|text| text.as_str().expect("a text")).join(" ");
-    has(&said, &["Your worst accident: ", "With the change ", "Write in `backend`"]);
+    has(
+        &said,
+        &[
+            "Your worst accident: ",
+            "With the change ",
+            "Write in `backend`",
+        ],
+    );
     let (_, wrong) = ui.ask("POST /drill", &of(""));
     assert!(wrong["errors"].is_array(), "{wrong}");
 }
@@ -290,19 +419,28 @@ fn a_drill_says_what_it_knows_and_goes_on_beside_films() {
 #[test]
 fn a_fleet_comes_from_answers_or_from_a_configuration() {
     let ui = Ui::new(SMALL);
-    let (status, new) =
-        ui.ask("POST /new", r#"["9", "100/s", "60ms", "", "db,cores=4,connections=9,time=5ms"]"#);
+    let (status, new) = ui.ask(
+        "POST /new",
+        r#"["9", "100/s", "60ms", "", "db,cores=4,connections=9,time=5ms"]"#,
+    );
     let (header, ..) = ui.film(&json!({ "toml": new["toml"] }));
     assert_eq!(
         (status, &header["servers"], &header["groups"][0]["slots"]),
         (200, &json!(9), &json!(12))
     );
     let (status, wrong) = ui.ask("POST /new", r#"["9", "100/s", "60", "2", ""]"#);
-    assert_eq!((status, &wrong["errors"][0]["question"]), (422, &json!(2)), "{wrong}");
+    assert_eq!(
+        (status, &wrong["errors"][0]["question"]),
+        (422, &json!(2)),
+        "{wrong}"
+    );
 
     let proxy = "backend app\n  balance leastconn\n  server a 10.0.0.1:80 check\n  server b 10.0.0.2:80 check\n";
     let import = |text: &str, answers: Value| {
-        ui.ask("POST /import", &json!({ "text": text, "answers": answers }).to_string())
+        ui.ask(
+            "POST /import",
+            &json!({ "text": text, "answers": answers }).to_string(),
+        )
     };
     let none = || json!([null, null]);
     assert_eq!(import(proxy, none()).1["lacks"], json!([true, true]));
@@ -310,13 +448,21 @@ fn a_fleet_comes_from_answers_or_from_a_configuration() {
     assert_eq!(imported["lacks"], json!([false, false]));
     let (header, ..) = ui.film(&json!({ "toml": imported["toml"] }));
     assert_eq!([&header["servers"], &header["requests_per_s"]], [2.0, 90.0]);
-    assert!(header["load"].as_f64().is_some_and(|load| (load - 0.45).abs() < 1e-3), "{header}");
+    assert!(
+        header["load"]
+            .as_f64()
+            .is_some_and(|load| (load - 0.45).abs() < 1e-3),
+        "{header}"
+    );
     assert_eq!(import(SMALL, none()), (200, json!({ "toml": SMALL })));
     assert_eq!(import("neither a log nor a configuration", none()).0, 422);
 
     // Ten requests per second for 30 s, each 50 ms long.
     let line = |number: u32| {
-        format!("{{\"time\": {}, \"duration_ms\": 50}}\n", 1.8e9 + f64::from(number) / 10.0)
+        format!(
+            "{{\"time\": {}, \"duration_ms\": 50}}\n",
+            1.8e9 + f64::from(number) / 10.0
+        )
     };
     let base64 = STANDARD.encode((0..=300).map(line).collect::<Vec<_>>().concat());
     let logs = json!([{ "name": "access.log", "base64": base64 }]);
@@ -324,21 +470,34 @@ fn a_fleet_comes_from_answers_or_from_a_configuration() {
     let (_, imported) = ui.ask("POST /import", &request.to_string());
     assert_eq!(imported["lacks"], json!([false, false]), "{imported}");
     let (header, ..) = ui.film(&json!({ "toml": imported["toml"] }));
-    assert!(header["requests_per_s"].as_f64().is_some_and(|rate| (rate - 10.0).abs() < 0.1));
+    assert!(
+        header["requests_per_s"]
+            .as_f64()
+            .is_some_and(|rate| (rate - 10.0).abs() < 0.1)
+    );
 }
 
 #[test]
 fn the_trace_of_the_opened_file_can_be_played() {
-    let scenario = SMALL.replace("poisson = { rate = \"60%\" }", "trace = { file = \"own.csv\" }");
+    let scenario = SMALL.replace(
+        "poisson = { rate = \"60%\" }",
+        "trace = { file = \"own.csv\" }",
+    );
     let ui = Ui::new(&scenario);
     let (header, _, last) = ui.film(&json!({ "toml": scenario }));
-    assert!(header["requests_per_s"].as_f64() > Some(0.0) && last["sides"].is_array(), "{last}");
+    assert!(
+        header["requests_per_s"].as_f64() > Some(0.0) && last["sides"].is_array(),
+        "{last}"
+    );
     let (status, _) = ui.ask("POST /run", &of(&scenario.replace("own.csv", "other.csv")));
     assert_eq!(status, 422);
     // Those of the samples too.
     let (_, choices) = ui.ask("GET /choices", "");
     let samples = choices["samples"].as_array().expect("a list");
-    let sample = samples.iter().find(|sample| sample["name"] == "trace-functions").expect("there");
+    let sample = samples
+        .iter()
+        .find(|sample| sample["name"] == "trace-functions")
+        .expect("there");
     let (_, _, last) = ui.film(&json!({ "toml": sample["toml"] }));
     assert!(last["sides"].is_array(), "{last}");
 }
@@ -351,7 +510,10 @@ fn a_client_that_has_said_all_gets_its_answer() {
     stream.shutdown(Shutdown::Write).expect("open");
     let mut text = String::new();
     stream.read_to_string(&mut text).expect("an answer");
-    assert!(text.contains("HTTP/1.1 200 OK") && text.contains("\"policies\""), "{text}");
+    assert!(
+        text.contains("HTTP/1.1 200 OK") && text.contains("\"policies\""),
+        "{text}"
+    );
 }
 
 /// Films that would take minutes end as soon as another is asked for, or nobody reads them.

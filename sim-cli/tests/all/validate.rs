@@ -13,7 +13,10 @@ fn validate(arguments: &str) -> (i32, String, String) {
 fn finished_cases_are_not_measured_again() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("validation.csv");
-    let one = format!("--only erlb-c4-a4@constant --out {}", folder.path().display());
+    let one = format!(
+        "--only erlb-c4-a4@constant --out {}",
+        folder.path().display()
+    );
     let measured = |arguments: &str| {
         assert_eq!(validate(arguments).0, 0);
         fs::read_to_string(&file).expect("readable")

@@ -81,13 +81,23 @@ impl Browser {
     fn start(profile: &Path) -> Self {
         // The protocol uses the files 3 and 4 of the process.
         let mut child = Command::new("sh")
-            .args(["-c", r#"exec chromium "$@" 3<&0 4>&1"#, "sh", "--headless=new", "--no-sandbox"])
+            .args([
+                "-c",
+                r#"exec chromium "$@" 3<&0 4>&1"#,
+                "sh",
+                "--headless=new",
+                "--no-sandbox",
+            ])
             .args([
                 "--disable-gpu",
                 "--disable-background-networking",
                 "--disable-component-update",
             ])
-            .args(["--no-first-run", "--remote-debugging-pipe", "--window-size=1440,900"])
+            .args([
+                "--no-first-run",
+                "--remote-debugging-pipe",
+                "--window-size=1440,900",
+            ])
             .arg(format!("--user-data-dir={}", profile.display()))
             .arg("about:blank")
             .stdin(Stdio::piped())
@@ -99,11 +109,20 @@ impl Browser {
         let answers = BufReader::new(child.stdout.take().expect("piped"));
         let session = Value::Null;
         let process = Process(child);
-        let mut browser =
-            Self { _process: process, requests, answers, session, last: 0, console: vec![] };
+        let mut browser = Self {
+            _process: process,
+            requests,
+            answers,
+            session,
+            last: 0,
+            console: vec![],
+        };
         let targets = browser.call("Target.getTargets", json!({}));
         let all = targets["targetInfos"].as_array().expect("targets");
-        let page = all.iter().find(|target| target["type"] == "page").expect("a page");
+        let page = all
+            .iter()
+            .find(|target| target["type"] == "page")
+            .expect("a page");
         let attach = json!({ "targetId": page["targetId"], "flatten": true });
         browser.session = browser.call("Target.attachToTarget", attach)["sessionId"].take();
         browser.call("Runtime.enable", json!({}));
@@ -120,7 +139,9 @@ impl Browser {
         write!(self.requests, "{request}\0").expect("the browser runs");
         loop {
             let mut bytes = Vec::new();
-            self.answers.read_until(0, &mut bytes).expect("the browser runs");
+            self.answers
+                .read_until(0, &mut bytes)
+                .expect("the browser runs");
             bytes.pop();
             let mut answer: Value = serde_json::from_slice(&bytes).expect("JSON");
             if answer["id"] == self.last {
@@ -145,7 +166,11 @@ impl Browser {
         let ask = json!({ "expression": code, "awaitPromise": true, "returnByValue": true });
         let mut answer = self.call("Runtime.evaluate", ask);
         let failure = &answer["exceptionDetails"];
-        assert!(failure.is_null(), "{code}: {failure}\n{}", self.console.join("\n"));
+        assert!(
+            failure.is_null(),
+            "{code}: {failure}\n{}",
+            self.console.join("\n")
+        );
         answer["result"]["value"].take()
     }
 
@@ -174,7 +199,10 @@ impl Browser {
 
 #[track_caller]
 fn has(text: &Value, part: &str) {
-    assert!(text.as_str().is_some_and(|text| text.contains(part)), "{part}: {text}");
+    assert!(
+        text.as_str().is_some_and(|text| text.contains(part)),
+        "{part}: {text}"
+    );
 }
 
 /// `lbsim ui` with these arguments, and its page.
@@ -185,7 +213,11 @@ fn open(folder: &Path, arguments: &[&Path]) -> (Process, Browser) {
 
 fn serve(page: &mut Browser, arguments: &[&Path]) -> Process {
     let mut server = Command::new(LBSIM);
-    server.arg("ui").args(arguments).arg("--no-open").stdout(Stdio::piped());
+    server
+        .arg("ui")
+        .args(arguments)
+        .arg("--no-open")
+        .stdout(Stdio::piped());
     let mut server = Process(server.spawn().expect("lbsim"));
     let mut url = String::new();
     let mut output = BufReader::new(server.0.stdout.take().expect("piped"));
@@ -210,7 +242,10 @@ fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
     // A click does not wait for the search, nor does it end it.
     page.run("window.first = drill; $('#servers').value = 5; $('#servers-faults button').click()");
     page.wait("film.events.length === 2");
-    assert_eq!(page.run("[drill === first, drill.known.has_advice]"), json!([true, false]));
+    assert_eq!(
+        page.run("[drill === first, drill.known.has_advice]"),
+        json!([true, false])
+    );
 
     page.run("$('#list [value=\"rolling restart, nobody drains\"]').click()");
     page.wait("player.film.results && player.film.events[0].kind === 'restart'");
@@ -253,12 +288,19 @@ fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
         json!(text)
     ));
     page.wait("!$('fieldset').hidden");
-    assert_eq!(page.run("$('#own').open && film.name === 'twelve'"), true, "nothing is invented");
+    assert_eq!(
+        page.run("$('#own').open && film.name === 'twelve'"),
+        true,
+        "nothing is invented"
+    );
     page.run("$('fieldset').elements[0].value = 60; $('fieldset').elements[1].value = 45; $('#import .main').click()");
     page.wait(
         "now.accident?.steps.length && film.sides[1]?.name === 'with the change' && film.results",
     );
-    assert_eq!(page.run("[film.requests_per_s, Math.round(100 * film.load)]"), json!([60, 45]));
+    assert_eq!(
+        page.run("[film.requests_per_s, Math.round(100 * film.load)]"),
+        json!([60, 45])
+    );
     assert_eq!(
         page.run("$('#about p').textContent"),
         "HAProxy: backend app has 4 servers under haproxy_leastconn"
@@ -289,7 +331,10 @@ fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
     page.call("Page.navigate", json!({ "url": "about:blank" }));
     page.call("Page.navigate", json!({ "url": link }));
     page.wait("typeof film === 'object' && film.events.length && film.sides.length === 2");
-    assert_eq!(page.run("[$('#steps-to-do').textContent, drill]"), json!([advice, {}]));
+    assert_eq!(
+        page.run("[$('#steps-to-do').textContent, drill]"),
+        json!([advice, {}])
+    );
     let is_cut = "[document.documentElement, $('#steps-to-do pre')].some(own => own.scrollWidth > own.clientWidth)";
     assert_eq!(page.run(is_cut), false);
 }
@@ -357,7 +402,11 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
     let [x, y, width] =
         ["x", "y", "width"].map(|name| place[name].take().as_f64().expect("a number"));
     let click = json!({ "x": x + width * 3.5 / 12.0, "y": y + 100.0, "button": "left" });
-    page.send("Input.dispatchMouseEvent", ["mousePressed", "mouseReleased"], click);
+    page.send(
+        "Input.dispatchMouseEvent",
+        ["mousePressed", "mouseReleased"],
+        click,
+    );
     page.wait("document.querySelector('#servers').value === '3'");
     page.run("document.querySelector('#servers-faults button').click()");
     page.wait("document.querySelector('.events').textContent === 'Down: server 3'");
@@ -368,7 +417,9 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
     page.call("Input.insertText", json!({ "text": "sed = 3 #" }));
     page.wait("document.querySelector('#errors').textContent.includes('unknown key')");
     page.run("document.querySelector('#errors button').click()");
-    page.wait(&format!("!document.querySelector('#errors button') && {toml}.includes('seed = 3')"));
+    page.wait(&format!(
+        "!document.querySelector('#errors button') && {toml}.includes('seed = 3')"
+    ));
 
     // After two seconds it shows what `lbsim run` says of the file.
     let shown = page
@@ -377,13 +428,22 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
         "[...document.querySelector('#toml').children].map(line => line.textContent).join('\\n')",
     );
     std::fs::write(&file, text.as_str().expect("text")).expect("written");
-    let run = Command::new(LBSIM).arg("run").arg(&file).arg("--json").output().expect("lbsim");
+    let run = Command::new(LBSIM)
+        .arg("run")
+        .arg(&file)
+        .arg("--json")
+        .output()
+        .expect("lbsim");
     let run: Value = serde_json::from_slice(&run.stdout).expect("JSON");
     for policy in ["round_robin", "two_choices"] {
-        let p99 =
-            run["policies"][policy]["metrics"]["latency_ms_p99"]["mean"].as_f64().expect("a mean");
+        let p99 = run["policies"][policy]["metrics"]["latency_ms_p99"]["mean"]
+            .as_f64()
+            .expect("a mean");
         let shown = shown.as_str().expect("text");
-        assert!(shown.contains(&format!("{p99:.1} ms")), "{policy}: {p99}, {shown}");
+        assert!(
+            shown.contains(&format!("{p99:.1} ms")),
+            "{policy}: {p99}, {shown}"
+        );
     }
 
     // What real systems have of their own is shown, and what cannot be set is not offered.
@@ -407,7 +467,9 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
     page.run("player.t = 2; player.play(false)");
     page.run("player.t = 3; player.play(false)");
     let p99 = "document.querySelector('.film dd').textContent";
-    page.wait(&format!("document.querySelector('.sentence').textContent.includes({p99})"));
+    page.wait(&format!(
+        "document.querySelector('.sentence').textContent.includes({p99})"
+    ));
 
     // Requests that hang are seen, at the end as `lbsim run` counts them.
     page.run("player.seek(7)");
@@ -422,8 +484,9 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
         .output()
         .expect("lbsim");
     let run: Value = serde_json::from_slice(&run.stdout).expect("JSON");
-    let unfinished =
-        run["policies"]["haproxy"]["metrics"]["in_flight"]["mean"].as_f64().expect("a count");
+    let unfinished = run["policies"]["haproxy"]["metrics"]["in_flight"]["mean"]
+        .as_f64()
+        .expect("a count");
     let expected = format!("haproxy 0 and {unfinished} unfinished");
     assert!(
         unfinished > 10.0 && end.as_str().expect("text").contains(&expected),
@@ -447,14 +510,24 @@ fn reports_draw_their_numbers() {
     let mut page = Browser::start(&path("profile"));
     let mut open = |arguments: &str, shown: &str, expected: Value| {
         let mut command = Command::new(LBSIM);
-        command.current_dir(&folder).args(arguments.split(' ')).args(["--html", "report.html"]);
-        assert!(command.output().expect("lbsim").status.success(), "{arguments}");
+        command
+            .current_dir(&folder)
+            .args(arguments.split(' '))
+            .args(["--html", "report.html"]);
+        assert!(
+            command.output().expect("lbsim").status.success(),
+            "{arguments}"
+        );
         page.call(
             "Page.navigate",
             json!({ "url": format!("file://{}", path("report.html").display()) }),
         );
         page.wait("document.readyState === 'complete'");
-        assert_eq!(page.run(&format!("(() => {{ {TEXTS} {shown} }})()")), expected, "{arguments}");
+        assert_eq!(
+            page.run(&format!("(() => {{ {TEXTS} {shown} }})()")),
+            expected,
+            "{arguments}"
+        );
         assert_eq!(page.console, [""; 0]);
     };
     // Keys that change together are one axis. Each interval has a part with a line for each policy.
@@ -462,9 +535,18 @@ fn reports_draw_their_numbers() {
         form.metric.selectedIndex = 1;
         form.oninput();
         return [texts('option'), first, texts('figcaption')];";
-    let options = ["latency_ms_mean", "utilisation", "servers.0.count", "heartbeat.interval"];
+    let options = [
+        "latency_ms_mean",
+        "utilisation",
+        "servers.0.count",
+        "heartbeat.interval",
+    ];
     let caption = ["utilisation [share] over servers.0.count"];
-    open("sweep sweep.toml --out out", lines, json!([options, [2, 4], caption]));
+    open(
+        "sweep sweep.toml --out out",
+        lines,
+        json!([options, [2, 4], caption]),
+    );
     let run = "return [count('td.shape polygon'), count('.time rect'), texts('.time div text').slice(0, 2)]";
     let policies = ["two_choices", "round_robin"];
     open("run twelve.toml", run, json!([2, 2 * 51, policies]));

@@ -35,17 +35,33 @@ fn the_site_has_the_same_films_and_drills_as_the_program() {
     assert!(site.exists(), "`cargo xtask site` makes it");
     std::os::unix::fs::symlink(&site, folder.path().join("below")).expect("linked");
     let mut server = Command::new("python3");
-    server.args(["-u", "-m", "http.server", "0", "--bind", "127.0.0.1", "--directory"]);
-    let server = server.arg(folder.path()).stdout(Stdio::piped()).stderr(Stdio::null());
+    server.args([
+        "-u",
+        "-m",
+        "http.server",
+        "0",
+        "--bind",
+        "127.0.0.1",
+        "--directory",
+    ]);
+    let server = server
+        .arg(folder.path())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null());
     let mut server = Process(server.spawn().expect("python3"));
     let mut line = String::new();
-    BufReader::new(server.0.stdout.take().expect("piped")).read_line(&mut line).expect("a port");
+    BufReader::new(server.0.stdout.take().expect("piped"))
+        .read_line(&mut line)
+        .expect("a port");
     let address = line.split(['(', ')']).nth(1).expect("an address");
 
     let mut page = Browser::start(&folder.path().join("site"));
     let cores = json!({ "hardwareConcurrency": 4 });
     page.call("Emulation.setHardwareConcurrencyOverride", cores);
-    page.call("Page.navigate", json!({ "url": format!("{address}below/") }));
+    page.call(
+        "Page.navigate",
+        json!({ "url": format!("{address}below/") }),
+    );
     let scenario = json!(SCENARIO).to_string();
     let answers = |page: &mut Browser| {
         page.wait("typeof player === 'object' && player.film?.reach");
@@ -54,12 +70,19 @@ fn the_site_has_the_same_films_and_drills_as_the_program() {
     };
     let on_site = answers(&mut page);
     let is_film = |film: &Value| film.as_str().is_some_and(|film| film.starts_with("200 "));
-    assert!(on_site[0].as_array().expect("a list").iter().all(is_film), "{}", on_site[0]);
+    assert!(
+        on_site[0].as_array().expect("a list").iter().all(is_film),
+        "{}",
+        on_site[0]
+    );
     has(&on_site[1], "Your worst accident");
     let _program = serve(&mut page, &[]);
     assert_eq!(on_site, answers(&mut page));
 
-    page.call("Page.navigate", json!({ "url": format!("{address}below/docs/index.html") }));
+    page.call(
+        "Page.navigate",
+        json!({ "url": format!("{address}below/docs/index.html") }),
+    );
     page.wait("document.querySelector('h1')?.textContent === 'Documentation'");
     assert_eq!(page.console, [""; 0]);
 }

@@ -27,7 +27,11 @@ impl<T: Copy + Default> Sorter<T> {
         let len = inbox.clone().count();
         let buckets = len.next_power_of_two();
         // floor(key * scale / 2^32) < buckets for every key < span: scale is rounded down.
-        let scale = if len > SMALL { ((buckets as u64) << 32) / span } else { 0 };
+        let scale = if len > SMALL {
+            ((buckets as u64) << 32) / span
+        } else {
+            0
+        };
         let bucket = |record: &T| ((u64::from(key(record)) * scale) >> 32) as usize;
         self.sort_into((inbox, len), buckets, bucket, less)
     }
@@ -100,7 +104,9 @@ impl<T: Copy + Default> Sorter<T> {
 pub fn insertion_sort<T: Copy>(records: &mut [T], sorted: usize, less: impl Fn(&T, &T) -> bool) {
     for i in sorted.max(1)..records.len() {
         let (sorted, rest) = records.split_at_mut(i);
-        let (Some(last), Some(place)) = (sorted.last_mut(), rest.first_mut()) else { return };
+        let (Some(last), Some(place)) = (sorted.last_mut(), rest.first_mut()) else {
+            return;
+        };
         if !less(place, last) {
             continue; // Nearly always, because of the buckets.
         }

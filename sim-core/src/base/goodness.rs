@@ -14,7 +14,10 @@ pub fn assert_uniform(mut values: Vec<f64>) {
         .fold(0.0, f64::max);
     // P(D > d) <= 2 exp(-2 n d^2) for every n (Massart 1990), solved for 1e-6.
     let bound = 2.694 / n.sqrt();
-    assert!(distance < bound, "Kolmogorov-Smirnov distance {distance}, bound {bound}");
+    assert!(
+        distance < bound,
+        "Kolmogorov-Smirnov distance {distance}, bound {bound}"
+    );
 
     for level in [1e-4, 1e-3, 0.01, 0.1, 0.5, 0.9, 0.99, 0.999, 0.9999] {
         let spread = (level * (1.0 - level) * n).sqrt();
@@ -23,7 +26,11 @@ pub fn assert_uniform(mut values: Vec<f64>) {
         }
         let below = values.partition_point(|&u| u <= level) as f64;
         let z = (below - level * n) / spread;
-        assert!(z.abs() < Z + 1.0 / spread, "share below {level}: {} ({z} sigma)", below / n);
+        assert!(
+            z.abs() < Z + 1.0 / spread,
+            "share below {level}: {} ({z} sigma)",
+            below / n
+        );
     }
 }
 
@@ -35,10 +42,14 @@ pub fn assert_moments(values: &[f64], mean: f64, variance: f64) {
     let (sample_mean, sample_variance) = (moment(0.0, 1), moment(mean, 2));
     let mean_error = (sample_variance / n).sqrt();
     let variance_error = ((moment(mean, 4) - sample_variance.powi(2)).max(0.0) / n).sqrt();
-    for (found, expected, error) in
-        [(sample_mean, mean, mean_error), (sample_variance, variance, variance_error)]
-    {
+    for (found, expected, error) in [
+        (sample_mean, mean, mean_error),
+        (sample_variance, variance, variance_error),
+    ] {
         let is_near = (found - expected).abs() <= Z * error + 1e-9 * mean.abs();
-        assert!(is_near, "mean or variance {found}, expected {expected} +- {error}");
+        assert!(
+            is_near,
+            "mean or variance {found}, expected {expected} +- {error}"
+        );
     }
 }

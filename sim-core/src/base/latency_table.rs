@@ -135,9 +135,16 @@ impl LatencyTable {
     pub fn to_histogram(&self) -> Histogram<u64> {
         let mut histogram =
             Histogram::new_with_max(self.max_ns.max(2), 3).expect("3 digits and 2 are in range");
-        for (bucket, &count) in self.counts.iter().enumerate().filter(|&(_, &count)| count > 0) {
+        for (bucket, &count) in self
+            .counts
+            .iter()
+            .enumerate()
+            .filter(|&(_, &count)| count > 0)
+        {
             let ns = highest_of(bucket).min(self.max_ns);
-            histogram.record_n(ns, count).expect("the histogram reaches to the longest duration");
+            histogram
+                .record_n(ns, count)
+                .expect("the histogram reaches to the longest duration");
         }
         histogram
     }
@@ -171,7 +178,10 @@ mod tests {
             }
             let mut buckets = Vec::new();
             whole.record_all(b.iter().copied(), |bucket| buckets.push(bucket));
-            assert!(buckets.into_iter().eq(b.iter().map(|&ns| bucket_of(ns))), "seed {seed}");
+            assert!(
+                buckets.into_iter().eq(b.iter().map(|&ns| bucket_of(ns))),
+                "seed {seed}"
+            );
             whole.merge(&first);
 
             assert_eq!(whole.to_histogram(), histogram, "seed {seed}");

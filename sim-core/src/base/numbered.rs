@@ -16,7 +16,11 @@ pub struct Numbered<T> {
 
 impl<T: Copy> Default for Numbered<T> {
     fn default() -> Self {
-        Self { places: vec![None], old: BTreeMap::new(), len: 0 }
+        Self {
+            places: vec![None],
+            old: BTreeMap::new(),
+            len: 0,
+        }
     }
 }
 
@@ -55,14 +59,20 @@ impl<T: Copy> Numbered<T> {
     pub fn remove(&mut self, number: u32) -> Option<T> {
         let place = self.place(number);
         let found = self.places[place].take_if(|(own, _)| *own == number);
-        let value = found.map(|(_, value)| value).or_else(|| self.old.remove(&number))?;
+        let value = found
+            .map(|(_, value)| value)
+            .or_else(|| self.old.remove(&number))?;
         self.len -= 1;
         Some(value)
     }
 
     /// In no particular order.
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        self.places.iter().flatten().map(|(_, value)| value).chain(self.old.values())
+        self.places
+            .iter()
+            .flatten()
+            .map(|(_, value)| value)
+            .chain(self.old.values())
     }
 }
 
@@ -80,7 +90,10 @@ mod tests {
                 assert_eq!(all.get_mut(earlier), None);
             }
         }
-        assert_eq!((all.values().count(), all.get_mut(0).copied()), (30, Some(0)));
+        assert_eq!(
+            (all.values().count(), all.get_mut(0).copied()),
+            (30, Some(0))
+        );
         assert_eq!((all.remove(3_000), all.remove(3_000)), (Some(3_000), None));
         assert!(all.places.len() <= 2 * ROOM * 30);
     }

@@ -37,9 +37,19 @@ const OUT: u64 = u64::MAX;
 impl Queues {
     /// For the items `0..items`, all without a key.
     pub fn new(items: usize) -> Self {
-        let (members, heads) =
-            (vec![Member::default(); items + 1], vec![Head { key: OUT, ..Head::default() }]);
-        Self { members, items: items as u32, heads, unused: Vec::new() }
+        let (members, heads) = (
+            vec![Member::default(); items + 1],
+            vec![Head {
+                key: OUT,
+                ..Head::default()
+            }],
+        );
+        Self {
+            members,
+            items: items as u32,
+            heads,
+            unused: Vec::new(),
+        }
     }
 
     /// Gives an item a key and a rank, or neither. Returns whether it had others.
@@ -50,7 +60,11 @@ impl Queues {
         if (self.heads[old.head as usize].key, old.rank) == (key, rank) {
             return false;
         }
-        let head = if key == OUT { 0 } else { self.head(key, old.head) };
+        let head = if key == OUT {
+            0
+        } else {
+            self.head(key, old.head)
+        };
         if old.head != 0 {
             self.link(old.before, old.after);
             if old.before == old.after && old.head != head {
@@ -64,7 +78,11 @@ impl Queues {
             after = self.items + head;
             before = self.members[after as usize].before;
             // A head has the rank 0.
-            while let Member { rank: other, before: next, .. } = self.members[before as usize]
+            while let Member {
+                rank: other,
+                before: next,
+                ..
+            } = self.members[before as usize]
                 && other >= rank
                 && before < self.items
                 && (other, before) > (rank, item)
@@ -74,7 +92,12 @@ impl Queues {
             self.members[before as usize].after = item;
             self.members[after as usize].before = item;
         }
-        self.members[item as usize] = Member { rank, before, after, head };
+        self.members[item as usize] = Member {
+            rank,
+            before,
+            after,
+            head,
+        };
         true
     }
 
@@ -87,7 +110,11 @@ impl Queues {
     #[inline]
     fn head(&mut self, key: u64, mut at: u32) -> u32 {
         let heads = &self.heads[..];
-        let Head { key: own, lower, higher } = heads[at as usize];
+        let Head {
+            key: own,
+            lower,
+            higher,
+        } = heads[at as usize];
         let next = std::hint::select_unpredictable(key < own, lower, higher);
         if heads[next as usize].key == key {
             return next;
@@ -101,7 +128,11 @@ impl Queues {
         {
             at = lower;
         }
-        if heads[at as usize].key == key { at } else { self.add_head(key, at) }
+        if heads[at as usize].key == key {
+            at
+        } else {
+            self.add_head(key, at)
+        }
     }
 
     fn add_head(&mut self, key: u64, higher: u32) -> u32 {
@@ -140,11 +171,19 @@ mod tests {
         let (mut queues, mut all) = (Queues::new(9), [None; 9]);
         for _ in 0..5_000 {
             let item = rng.random_range(0..9);
-            let new =
-                rng.random_bool(0.7).then(|| (rng.random_range(0..3), rng.random_range(0..4)));
+            let new = rng
+                .random_bool(0.7)
+                .then(|| (rng.random_range(0..3), rng.random_range(0..4)));
             let changes = std::mem::replace(&mut all[item as usize], new) != new;
-            assert_eq!(queues.set(item, new.map(|(key, rank)| (f64::from(key), rank))), changes);
-            let first = all.iter().zip(0..).filter_map(|(own, item)| Some(((*own)?, item))).min();
+            assert_eq!(
+                queues.set(item, new.map(|(key, rank)| (f64::from(key), rank))),
+                changes
+            );
+            let first = all
+                .iter()
+                .zip(0..)
+                .filter_map(|(own, item)| Some(((*own)?, item)))
+                .min();
             assert_eq!(queues.first(), first.map(|(_, item)| item));
         }
     }

@@ -27,7 +27,9 @@ struct Mixed(u64);
 
 impl Hasher for Mixed {
     fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes.iter().fold(self.0, |hash, byte| mix(hash ^ u64::from(*byte)));
+        self.0 = bytes
+            .iter()
+            .fold(self.0, |hash, byte| mix(hash ^ u64::from(*byte)));
     }
 
     fn write_u64(&mut self, name: u64) {
@@ -49,17 +51,25 @@ pub struct Recent<T> {
 
 impl<T> Default for Recent<T> {
     fn default() -> Self {
-        Self { places: HashMap::default(), entries: Vec::new(), ends: [NOBODY; 2] }
+        Self {
+            places: HashMap::default(),
+            entries: Vec::new(),
+            ends: [NOBODY; 2],
+        }
     }
 }
 
 impl<T> Recent<T> {
     pub fn get(&self, name: u64) -> Option<&T> {
-        self.places.get(&name).map(|&place| &self.entries[place as usize].value)
+        self.places
+            .get(&name)
+            .map(|&place| &self.entries[place as usize].value)
     }
 
     pub fn get_mut(&mut self, name: u64) -> Option<&mut T> {
-        self.places.get(&name).map(|&place| &mut self.entries[place as usize].value)
+        self.places
+            .get(&name)
+            .map(|&place| &mut self.entries[place as usize].value)
     }
 
     /// Makes an entry the newest; adds it if it is not there.
@@ -69,7 +79,11 @@ impl<T> Recent<T> {
             place
         } else {
             let place = self.entries.len() as u32;
-            self.entries.push(Entry { name, value: new(), beside: [NOBODY; 2] });
+            self.entries.push(Entry {
+                name,
+                value: new(),
+                beside: [NOBODY; 2],
+            });
             self.places.insert(name, place);
             place
         };

@@ -37,7 +37,10 @@ pub struct ByServer<T> {
 
 impl<T: Clone> ByServer<T> {
     pub fn new(places: &Places, servers: u32, entry: T) -> Self {
-        Self { places: places.clone(), entries: vec![entry; servers as usize] }
+        Self {
+            places: places.clone(),
+            entries: vec![entry; servers as usize],
+        }
     }
 }
 
@@ -55,7 +58,9 @@ impl<T> ByServer<T> {
 
     /// All entries, in the order of ids.
     pub fn iter(&self) -> impl Iterator<Item = (ServerId, &T)> {
-        (0..self.len() as u32).map(ServerId).map(|server| (server, &self[server]))
+        (0..self.len() as u32)
+            .map(ServerId)
+            .map(|server| (server, &self[server]))
     }
 
     /// The position of a server, the same in all columns of a run.

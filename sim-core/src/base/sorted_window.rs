@@ -12,7 +12,11 @@ pub struct SortedWindow<T> {
 
 impl<T: Copy + Ord> SortedWindow<T> {
     pub const fn new(len: usize) -> Self {
-        Self { len, recent: VecDeque::new(), sorted: Vec::new() }
+        Self {
+            len,
+            recent: VecDeque::new(),
+            sorted: Vec::new(),
+        }
     }
 
     pub fn sorted(&self) -> &[T] {
@@ -21,13 +25,19 @@ impl<T: Copy + Ord> SortedWindow<T> {
 
     pub fn add(&mut self, value: T) {
         let sorted = &mut self.sorted;
-        let oldest = if self.recent.len() == self.len { self.recent.pop_front() } else { None };
+        let oldest = if self.recent.len() == self.len {
+            self.recent.pop_front()
+        } else {
+            None
+        };
         self.recent.push_back(value);
         if oldest == Some(value) {
             return;
         }
         let to = sorted.partition_point(|&other| other < value);
-        let Some(oldest) = oldest else { return sorted.insert(to, value) };
+        let Some(oldest) = oldest else {
+            return sorted.insert(to, value);
+        };
         let from = sorted.partition_point(|&other| other < oldest);
         // Only those between the two places move.
         if from < to {

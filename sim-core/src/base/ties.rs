@@ -56,7 +56,11 @@ impl Set {
 impl Ties {
     /// For the items `0..items`, all without a key.
     pub fn new(items: usize) -> Self {
-        Self { sets: BTreeMap::new(), keys: vec![None; items], spare: Vec::new() }
+        Self {
+            sets: BTreeMap::new(),
+            keys: vec![None; items],
+            spare: Vec::new(),
+        }
     }
 
     /// Gives an item a key, or none. Returns whether it had another.
@@ -71,7 +75,11 @@ impl Ties {
             let empty = || {
                 let words = keys.len().div_ceil(64);
                 let blocks = vec![0; words.div_ceil(BLOCK)];
-                spare.pop().unwrap_or_else(|| Set { len: 0, bits: vec![0; words], blocks })
+                spare.pop().unwrap_or_else(|| Set {
+                    len: 0,
+                    bits: vec![0; words],
+                    blocks,
+                })
             };
             sets.entry(key).or_insert_with(empty).flip(item, 1);
         }
@@ -89,7 +97,11 @@ impl Ties {
     /// `None` if no item has a key. Draws nothing if only one has the least.
     pub fn draw(&self, stream: &mut Stream) -> Option<u32> {
         let (_, least) = self.sets.first_key_value()?;
-        least.nth(if least.len > 1 { below(stream, least.len) } else { 0 })
+        least.nth(if least.len > 1 {
+            below(stream, least.len)
+        } else {
+            0
+        })
     }
 }
 
@@ -106,15 +118,23 @@ mod tests {
         let (mut ties, mut keys) = (Ties::new(1_500), vec![None; 1_500]);
         for _ in 0..3_000 {
             let item = changes.random_range(0..1_500_u32);
-            let key = changes.random_bool(0.9).then(|| f64::from(changes.random_range(0..4_u8)));
+            let key = changes
+                .random_bool(0.9)
+                .then(|| f64::from(changes.random_range(0..4_u8)));
             let before = std::mem::replace(&mut keys[item as usize], key);
             assert_eq!(ties.set(item, key), before != key);
 
             let least = keys.iter().flatten().copied().min_by(f64::total_cmp);
-            let tied = (0..).zip(&keys).filter(|(_, key)| key.is_some() && **key == least);
+            let tied = (0..)
+                .zip(&keys)
+                .filter(|(_, key)| key.is_some() && **key == least);
             let tied: Vec<u32> = tied.map(|(item, _)| item).collect();
             let drawn = ties.draw(&mut draws.clone());
-            let place = if tied.len() > 1 { below(&mut draws, tied.len() as u32) } else { 0 };
+            let place = if tied.len() > 1 {
+                below(&mut draws, tied.len() as u32)
+            } else {
+                0
+            };
             assert_eq!(drawn, tied.get(place as usize).copied());
         }
     }

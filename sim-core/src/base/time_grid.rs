@@ -78,9 +78,21 @@ mod tests {
         for tick_ns in [1, 2, 3, 7, 1_000, 499_999, 500_000, 524_288, 1 << 29] {
             let grid = Ticks::new(tick_ns, tick_ns);
             let limit = grid.magic_limit_ns;
-            for k in [0, 1, 2, 3, 1_000, 86_400_000, limit / tick_ns, u64::MAX / tick_ns - 1] {
-                for at in [k * tick_ns, k * tick_ns + tick_ns - 1, (k * tick_ns).saturating_sub(1)]
-                {
+            for k in [
+                0,
+                1,
+                2,
+                3,
+                1_000,
+                86_400_000,
+                limit / tick_ns,
+                u64::MAX / tick_ns - 1,
+            ] {
+                for at in [
+                    k * tick_ns,
+                    k * tick_ns + tick_ns - 1,
+                    (k * tick_ns).saturating_sub(1),
+                ] {
                     assert_eq!(grid.tick_of(at), at / tick_ns, "{at} / {tick_ns}");
                 }
             }

@@ -9,7 +9,10 @@
 //!
 //! Filing is O(1), taking a bucket O(records). The records of a bucket come in no particular order.
 
-#![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]
+#![expect(
+    clippy::inline_always,
+    reason = "a call costs 20 instructions: it saves every register"
+)]
 
 use std::collections::BTreeMap;
 
@@ -50,7 +53,10 @@ struct Bucket {
     cursor: u32,
 }
 
-const EMPTY: Bucket = Bucket { first: NONE, cursor: 0 };
+const EMPTY: Bucket = Bucket {
+    first: NONE,
+    cursor: 0,
+};
 
 impl<T: Copy + Default> Wheel<T> {
     /// Records up to `horizon` ticks ahead need no overflow, unless that is above 2^16.
@@ -115,8 +121,9 @@ impl<T: Copy + Default> Wheel<T> {
             }
             let room = BLOCK - start as usize % BLOCK;
             let end = start + room.min(records.len()) as u32;
-            for (place, record) in
-                self.records[start as usize..end as usize].iter_mut().zip(&mut records)
+            for (place, record) in self.records[start as usize..end as usize]
+                .iter_mut()
+                .zip(&mut records)
             {
                 *place = record;
             }
@@ -138,7 +145,8 @@ impl<T: Copy + Default> Wheel<T> {
     #[inline(never)]
     fn grow(&mut self, slot: usize) -> u32 {
         let block = if self.free == NONE {
-            self.records.resize(self.records.len() + BLOCK, T::default());
+            self.records
+                .resize(self.records.len() + BLOCK, T::default());
             self.next_block.push(NONE);
             (self.next_block.len() - 1) as u32
         } else {
@@ -172,7 +180,11 @@ impl<T: Copy + Default> Wheel<T> {
                 return None;
             }
             let start = block as usize * BLOCK;
-            let end = if block == last { bucket.cursor as usize } else { start + BLOCK };
+            let end = if block == last {
+                bucket.cursor as usize
+            } else {
+                start + BLOCK
+            };
             block = self.next_block[block as usize];
             Some(&self.records[start..end])
         })
@@ -191,10 +203,19 @@ impl<T: Copy + Default> Wheel<T> {
     #[cold]
     fn refile(&mut self) {
         // They all fit, because the first of them is due.
-        for (tick, record) in self.overflow.pop_first().into_iter().flat_map(|(_, due)| due) {
+        for (tick, record) in self
+            .overflow
+            .pop_first()
+            .into_iter()
+            .flat_map(|(_, due)| due)
+        {
             self.push(tick, record);
         }
-        let next = self.overflow.first_key_value().into_iter().flat_map(|(_, next)| next);
+        let next = self
+            .overflow
+            .first_key_value()
+            .into_iter()
+            .flat_map(|(_, next)| next);
         self.refile_at = next.map(|&(tick, _)| tick).min().unwrap_or(u64::MAX);
     }
 
@@ -263,7 +284,9 @@ impl<T: Copy + Default> Wheel<T> {
 
     #[inline(never)]
     fn sort(&mut self, less: impl Fn(&T, &T) -> bool) {
-        let Self { present, sorted, .. } = self;
+        let Self {
+            present, sorted, ..
+        } = self;
         if present.len() <= FEW {
             insertion_sort(present, *sorted, |a, b| less(b, a));
         } else if present.len() > *sorted + 1 {
@@ -284,7 +307,8 @@ impl<T: Copy + Default> Wheel<T> {
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         let due = self.base..=self.base + self.mask;
         let near = due.flat_map(|tick| self.slices(tick).flatten());
-        near.chain(&self.present).chain(self.overflow.values().flatten().map(|(_, record)| record))
+        near.chain(&self.present)
+            .chain(self.overflow.values().flatten().map(|(_, record)| record))
     }
 
     /// The first tick with a record.
@@ -342,7 +366,11 @@ mod tests {
                         1 => rng.random_range(slots - 4..slots + 6),
                         _ => rng.random_range(0..40),
                     };
-                let many = if rng.random_bool(0.1) { rng.random_range(2..40) } else { 1 };
+                let many = if rng.random_bool(0.1) {
+                    rng.random_range(2..40)
+                } else {
+                    1
+                };
                 let records: Vec<u32> = (id * 100..id * 100 + many).collect();
                 truth.entry(due).or_default().extend(&records);
                 match records[..] {
@@ -352,7 +380,11 @@ mod tests {
                 if rng.random_bool(0.3) {
                     let next = wheel.next_due();
                     assert_eq!(next, truth.keys().next().copied(), "seed {seed}");
-                    tick = if rng.random_bool(0.5) { next.unwrap_or(tick) } else { tick };
+                    tick = if rng.random_bool(0.5) {
+                        next.unwrap_or(tick)
+                    } else {
+                        tick
+                    };
                     let mut out = Vec::new();
                     wheel.take(tick, &mut out);
                     let mut due = truth.remove(&tick).unwrap_or_default();

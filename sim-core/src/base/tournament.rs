@@ -17,12 +17,20 @@ const OUT: u128 = u128::MAX;
 pub const fn ordered(number: f64) -> u64 {
     // 0 and -0 are equal.
     let bits = (number + 0.0).to_bits();
-    if bits >> 63 == 0 { bits | 1 << 63 } else { !bits }
+    if bits >> 63 == 0 {
+        bits | 1 << 63
+    } else {
+        !bits
+    }
 }
 
 #[inline]
 pub const fn number(ordered: u64) -> f64 {
-    f64::from_bits(if ordered >> 63 == 0 { !ordered } else { ordered & !(1 << 63) })
+    f64::from_bits(if ordered >> 63 == 0 {
+        !ordered
+    } else {
+        ordered & !(1 << 63)
+    })
 }
 
 impl Tournament {
@@ -31,16 +39,26 @@ impl Tournament {
         let size = items.next_power_of_two().max(2);
         let mut matches = vec![[0; 2]; size];
         for i in (0..size).rev() {
-            let player = |i: usize| if i < size { matches[i][0] } else { (i - size) as u32 };
+            let player = |i: usize| {
+                if i < size {
+                    matches[i][0]
+                } else {
+                    (i - size) as u32
+                }
+            };
             matches[i] = [player(2 * i), player(2 * i + 1)];
         }
-        Self { orders: vec![OUT; size], matches }
+        Self {
+            orders: vec![OUT; size],
+            matches,
+        }
     }
 
     /// Gives an item a key and a rank, or neither. Returns whether it had others.
     pub fn set(&mut self, item: u32, new: Option<(f64, f64)>) -> bool {
-        let order = new
-            .map_or(OUT, |(key, rank)| u128::from(ordered(key)) << 64 | u128::from(ordered(rank)));
+        let order = new.map_or(OUT, |(key, rank)| {
+            u128::from(ordered(key)) << 64 | u128::from(ordered(rank))
+        });
         let (orders, matches) = (&mut self.orders[..], &mut self.matches[..]);
         if std::mem::replace(&mut orders[item as usize], order) == order {
             return false;
@@ -65,7 +83,10 @@ impl Tournament {
     /// Key and rank of an item, if there is one and it has them.
     #[inline]
     pub fn at(&self, item: u32) -> Option<(f64, f64)> {
-        let &order = self.orders.get(item as usize).filter(|&&order| order != OUT)?;
+        let &order = self
+            .orders
+            .get(item as usize)
+            .filter(|&&order| order != OUT)?;
         Some((number((order >> 64) as u64), number(order as u64)))
     }
 

@@ -28,7 +28,9 @@ static NORMAL: LazyLock<Layers> = LazyLock::new(|| {
     let density = |x: f64| libm::exp(-0.5 * x * x);
     let tail_area = (std::f64::consts::PI / 2.0).sqrt()
         * libm::erfc(NORMAL_TAIL * std::f64::consts::FRAC_1_SQRT_2);
-    Layers::new(NORMAL_TAIL, tail_area, density, |y| (-2.0 * libm::log(y)).sqrt())
+    Layers::new(NORMAL_TAIL, tail_area, density, |y| {
+        (-2.0 * libm::log(y)).sqrt()
+    })
 });
 
 /// The layers of one density `f`, widest first.
@@ -55,7 +57,10 @@ impl Layers {
         for i in 1..LAYERS - 1 {
             x[i + 1] = inverse(area / x[i] + density(x[i]));
         }
-        Self { x, f: x.map(density) }
+        Self {
+            x,
+            f: x.map(density),
+        }
     }
 
     /// Whether a point at `x`, at a random height in `layer > 0`, lies under the density.
@@ -91,7 +96,11 @@ impl Exponential {
     pub fn sample(self, bits: u64, more: &mut impl FnMut() -> u64) -> f64 {
         let layer = layer_of(bits);
         let x = unit(bits) * self.0.x[layer];
-        if x < self.0.x[layer + 1] { x } else { self.decide(layer, x, more) }
+        if x < self.0.x[layer + 1] {
+            x
+        } else {
+            self.decide(layer, x, more)
+        }
     }
 
     #[inline]
@@ -177,7 +186,9 @@ mod tests {
     fn samples_follow_their_distributions() {
         let mut stream = stream(11, 0, Purpose::Demand, 0);
         let (exponential, normal) = (Exponential::default(), Normal::default());
-        let samples: Vec<f64> = (0..1_000_000).map(|_| exponential.draw(&mut stream)).collect();
+        let samples: Vec<f64> = (0..1_000_000)
+            .map(|_| exponential.draw(&mut stream))
+            .collect();
         assert_moments(&samples, 1.0, 1.0);
         let tail = samples.iter().filter(|x| **x > EXPONENTIAL_TAIL);
         assert_uniform(tail.map(|x| -libm::expm1(EXPONENTIAL_TAIL - x)).collect());
@@ -189,6 +200,9 @@ mod tests {
         assert_uniform(samples.iter().map(cdf).collect());
         let tail = samples.iter().filter(|x| x.abs() > NORMAL_TAIL).count() as f64;
         let expected = 2e6 * cdf(&-NORMAL_TAIL);
-        assert!((tail - expected).abs() < 5.0 * expected.sqrt(), "{tail} of {expected}");
+        assert!(
+            (tail - expected).abs() < 5.0 * expected.sqrt(),
+            "{tail} of {expected}"
+        );
     }
 }

@@ -57,7 +57,10 @@ fn percent<const LEAST: u32, const MOST: u32>(
     item: &Item<'_>,
 ) -> Option<u32> {
     let (read, meant) = match &item.node.value {
-        Value::Text(text) => (text.strip_suffix('%').and_then(|n| n.trim().parse().ok()), None),
+        Value::Text(text) => (
+            text.strip_suffix('%').and_then(|n| n.trim().parse().ok()),
+            None,
+        ),
         Value::Whole(number) => (None, number.and_then(|number| number.try_into().ok())),
         Value::Float(share) if *share >= 0.0 => (None, Some((share * 100.0).round() as u32)),
         _ => (None, None),
@@ -86,15 +89,23 @@ impl Autoscale {
 impl ServerGroup {
     /// Servers that the autoscaler may add to those at the start.
     pub(super) fn spare(&self) -> u32 {
-        self.autoscale.map_or(0, |autoscale| autoscale.max.saturating_sub(self.count))
+        self.autoscale
+            .map_or(0, |autoscale| autoscale.max.saturating_sub(self.count))
     }
 
     pub(super) fn check_size(&self, checker: &mut Checker) {
-        let Some(Autoscale { min, max, .. }) = self.autoscale else { return };
+        let Some(Autoscale { min, max, .. }) = self.autoscale else {
+            return;
+        };
         let least = min.unwrap_or(self.count).max(1);
         let default = if min.is_none() { " (count)" } else { "" };
         let message = format_args!("is below min; allowed: at least {least}{default}");
-        checker.check(least <= max, "autoscale.max", &["count", "autoscale.min"], message);
+        checker.check(
+            least <= max,
+            "autoscale.max",
+            &["count", "autoscale.min"],
+            message,
+        );
         let message = format_args!(
             "is no size that the autoscaler permits; allowed: {least} to {max} \
              (autoscale.min to autoscale.max); help: the fleet starts with count servers: change it too"
@@ -136,13 +147,19 @@ impl ScaledGroup {
     pub(super) fn all(scenario: &Scenario) -> Vec<Self> {
         let scaled = scenario.servers.iter().filter_map(|group| {
             let rules = group.autoscale?;
-            let own = scenario.groups_by_id().filter(|(_, other)| std::ptr::eq(*other, group));
+            let own = scenario
+                .groups_by_id()
+                .filter(|(_, other)| std::ptr::eq(*other, group));
             Some(Self {
                 rules,
                 min: rules.min.unwrap_or(group.count),
                 count: group.count,
                 ids: own.flat_map(|(ids, _)| ids).collect(),
-                slots: if group.conduct.tokens.is_some() { 1 } else { group.capacity },
+                slots: if group.conduct.tokens.is_some() {
+                    1
+                } else {
+                    group.capacity
+                },
                 grace_ns: scenario.known_after_ns().unwrap_or(0),
             })
         });

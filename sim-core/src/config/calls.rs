@@ -50,7 +50,9 @@ impl CallsConfig {
 
     /// What a server serves a second that could serve so much if others were quick.
     pub(super) fn limited(&self, per_s: f64) -> f64 {
-        self.limit.map_or(per_s, |limit| per_s.min(f64::from(limit) * 1e9 / self.wait_ns()))
+        self.limit.map_or(per_s, |limit| {
+            per_s.min(f64::from(limit) * 1e9 / self.wait_ns())
+        })
     }
 }
 
@@ -60,12 +62,20 @@ pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, 
     let mut all = 0.0;
     for (group, per_s) in groups {
         all += per_s;
-        if let Some(CallsConfig { fleet, each, capacity_per_s, .. }) = &group.conduct.calls {
+        if let Some(CallsConfig {
+            fleet,
+            each,
+            capacity_per_s,
+            ..
+        }) = &group.conduct.calls
+        {
             calls.entry(fleet).or_insert((0.0, *capacity_per_s)).0 += each * per_s;
         }
     }
     // Each fleet behind can serve so many requests of this one.
-    let served = calls.values().map(|(called, capacity)| capacity / (called / all));
+    let served = calls
+        .values()
+        .map(|(called, capacity)| capacity / (called / all));
     served.fold(all, f64::min)
 }
 
@@ -80,7 +90,9 @@ impl Scenario {
     pub fn expect_calls(&mut self) {
         for place in 0..self.behind.len() {
             let FleetBehind { name, caller, .. } = &self.behind[place];
-            let calling = caller.checked_sub(1).map(|place| &self.behind[place].scenario);
+            let calling = caller
+                .checked_sub(1)
+                .map(|place| &self.behind[place].scenario);
             let rate = calling.unwrap_or(self).calls_per_s(name);
             self.behind[place].scenario.workload.arrivals = Arrivals::Poisson { rate };
         }
@@ -91,11 +103,19 @@ impl Scenario {
         // Most policies send each server as many.
         let share = |group: &ServerGroup| f64::from(group.count);
         let calls = self.servers.iter().filter_map(|group| {
-            let calls = group.conduct.calls.as_ref().filter(|calls| calls.fleet == fleet)?;
+            let calls = group
+                .conduct
+                .calls
+                .as_ref()
+                .filter(|calls| calls.fleet == fleet)?;
             Some(calls.each * share(group))
         });
         let each = calls.sum::<f64>() / self.servers.iter().map(share).sum::<f64>();
         let arrivals = self.arrivals_per_s();
-        each * if arrivals > 0.0 { arrivals } else { self.capacity_per_s() }
+        each * if arrivals > 0.0 {
+            arrivals
+        } else {
+            self.capacity_per_s()
+        }
     }
 }

@@ -30,18 +30,32 @@ settings! {
 const KIND: Special<FaultKind> = Special("", "", read_kind, |kind| Written::text(kind.word()));
 
 fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKind> {
-    let kinds = FaultKind::WORDS.iter().filter_map(|word| FaultKind::named(word));
-    let words = kinds.filter(|kind| kind.undone_by().is_none()).map(|kind| kind.word());
+    let kinds = FaultKind::WORDS
+        .iter()
+        .filter_map(|word| FaultKind::named(word));
+    let words = kinds
+        .filter(|kind| kind.undone_by().is_none())
+        .map(|kind| kind.word());
     FaultKind::named(word(reader, item, words)?)
 }
 
 /// The faults of a replication: those of the scenario, then random ones.
 pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
     let mut faults = scenario.faults.clone();
-    let Some(chaos) = &scenario.chaos else { return faults };
-    let mut hits: Vec<_> =
-        faults.iter().enumerate().map(|(i, fault)| fault.hit(scenario, i)).collect();
-    let mut stream = stream(chaos.seed.unwrap_or(scenario.seed), replication, Purpose::Chaos, 0);
+    let Some(chaos) = &scenario.chaos else {
+        return faults;
+    };
+    let mut hits: Vec<_> = faults
+        .iter()
+        .enumerate()
+        .map(|(i, fault)| fault.hit(scenario, i))
+        .collect();
+    let mut stream = stream(
+        chaos.seed.unwrap_or(scenario.seed),
+        replication,
+        Purpose::Chaos,
+        0,
+    );
     let exponential = Exponential::default();
     let mut at_ns = 0.0;
     loop {
@@ -50,13 +64,22 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
             return faults;
         }
         let kind = &chaos.kinds[below(&mut stream, chaos.kinds.len() as u32) as usize];
-        let total =
-            if kind.hits_servers() { scenario.configured_count() } else { scenario.nodes.count };
+        let total = if kind.hits_servers() {
+            scenario.configured_count()
+        } else {
+            scenario.nodes.count
+        };
         let target = below(&mut stream, total);
         let lasts_ns = exponential.draw(&mut stream) * chaos.for_ns as f64;
         let for_ns = (lasts_ns as Nanos).max(scenario.engine.quantum_ns);
-        let Some(kind) = single(scenario, kind, target, for_ns) else { continue };
-        let fault = Fault { at_ns: at_ns as Nanos, for_ns: Some(for_ns), kind };
+        let Some(kind) = single(scenario, kind, target, for_ns) else {
+            continue;
+        };
+        let fault = Fault {
+            at_ns: at_ns as Nanos,
+            for_ns: Some(for_ns),
+            kind,
+        };
         let hit = fault.hit(scenario, faults.len());
         let mut met = faults.iter().zip(&hits);
         if !met.any(|(other, other_hit)| fault.collides(&hit, other, other_hit)) {
@@ -72,38 +95,69 @@ fn single(scenario: &Scenario, kind: &FaultKind, target: u32, for_ns: Nanos) -> 
     let nodes = servers.clone();
     let heartbeat = &scenario.heartbeat;
     Some(match kind {
-        FaultKind::Crash { .. } => FaultKind::Crash { servers, silent: false, vanish: false },
-        FaultKind::Slow { .. } => FaultKind::Slow { servers, slowdown: Slowdown::Factor(10.0) },
-        FaultKind::FailFast { .. } => {
-            FaultKind::FailFast { servers, share: 1.0, passes_checks: false }
-        }
+        FaultKind::Crash { .. } => FaultKind::Crash {
+            servers,
+            silent: false,
+            vanish: false,
+        },
+        FaultKind::Slow { .. } => FaultKind::Slow {
+            servers,
+            slowdown: Slowdown::Factor(10.0),
+        },
+        FaultKind::FailFast { .. } => FaultKind::FailFast {
+            servers,
+            share: 1.0,
+            passes_checks: false,
+        },
         FaultKind::Flap { .. } => {
             let period_ns = for_ns / 5;
             if period_ns < 2 * scenario.engine.quantum_ns {
                 return None;
             }
-            FaultKind::Flap { servers, period_ns, up: 0.5, silent: false }
+            FaultKind::Flap {
+                servers,
+                period_ns,
+                up: 0.5,
+                silent: false,
+            }
         }
         FaultKind::Capacity { .. } => FaultKind::Capacity { servers, slots: 1 },
         FaultKind::Drain { .. } => FaultKind::Drain { servers },
-        FaultKind::HeartbeatLoss { .. } => FaultKind::HeartbeatLoss { servers, share: 0.5 },
-        FaultKind::HeartbeatDelay { .. } => {
-            FaultKind::HeartbeatDelay { servers, by_ns: heartbeat.failure_timeout_ns }
-        }
-        FaultKind::Lie { .. } => FaultKind::Lie { servers, load: 0.1, latency: 0.1 },
-        FaultKind::Inconsistent { .. } => {
-            FaultKind::Inconsistent { servers, what: Inconsistency::Impossible, share: 0.5 }
-        }
+        FaultKind::HeartbeatLoss { .. } => FaultKind::HeartbeatLoss {
+            servers,
+            share: 0.5,
+        },
+        FaultKind::HeartbeatDelay { .. } => FaultKind::HeartbeatDelay {
+            servers,
+            by_ns: heartbeat.failure_timeout_ns,
+        },
+        FaultKind::Lie { .. } => FaultKind::Lie {
+            servers,
+            load: 0.1,
+            latency: 0.1,
+        },
+        FaultKind::Inconsistent { .. } => FaultKind::Inconsistent {
+            servers,
+            what: Inconsistency::Impossible,
+            share: 0.5,
+        },
         FaultKind::NodeCrash { .. } => FaultKind::NodeCrash { nodes },
         FaultKind::NodeLeave { .. } => FaultKind::NodeLeave { nodes },
         FaultKind::Partition { .. } => {
             if scenario.nodes.count == 1 {
                 return None;
             }
-            let side = |nodes| Side { nodes: Some(nodes), servers: None };
+            let side = |nodes| Side {
+                nodes: Some(nodes),
+                servers: None,
+            };
             // The node is on both sides, but it has no link to itself.
             let all = Targets::Ids(0..scenario.nodes.count);
-            FaultKind::Partition { a: side(nodes), b: side(all), one_way: false }
+            FaultKind::Partition {
+                a: side(nodes),
+                b: side(all),
+                one_way: false,
+            }
         }
         _ => return None,
     })

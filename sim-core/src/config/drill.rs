@@ -60,7 +60,15 @@ impl Accident {
     /// Nothing happens.
     pub fn calm(lasts_ns: Nanos) -> Self {
         let (name, faults, settings) = (String::new(), Vec::new(), Vec::new());
-        Self { name, lasts_ns, counts_after: false, traffic: 1.0, fleet: None, faults, settings }
+        Self {
+            name,
+            lasts_ns,
+            counts_after: false,
+            traffic: 1.0,
+            fleet: None,
+            faults,
+            settings,
+        }
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -71,7 +79,10 @@ impl Accident {
 
     /// The kinds of its faults, with the parameters of an example.
     pub fn kinds(&self) -> impl Iterator<Item = FaultKind> {
-        self.faults.iter().flat_map(Table::keys).filter_map(|key| FaultKind::named(key))
+        self.faults
+            .iter()
+            .flat_map(Table::keys)
+            .filter_map(|key| FaultKind::named(key))
     }
 }
 
@@ -81,27 +92,50 @@ pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
     let mut reader = SettingsReader::default();
     let read = |reader: &mut SettingsReader<'_>, item: &Item<'_>| Tables.read(reader, item);
     let accidents = Section::root(&root).read(&mut reader, "accidents", read);
-    accidents.filter(|_| reader.errors.is_empty()).expect("accidents")
+    accidents
+        .filter(|_| reader.errors.is_empty())
+        .expect("accidents")
 });
 
 /// Faults as they are written: their times may be missing, and words in braces stand for parts of the fleet.
-const FAULTS: Special<Vec<Table>> =
-    Special("", "[{ crash = { servers = \"10%\" } }]", read_faults, |all| write_faults(all));
+const FAULTS: Special<Vec<Table>> = Special(
+    "",
+    "[{ crash = { servers = \"10%\" } }]",
+    read_faults,
+    |all| write_faults(all),
+);
 
 fn read_faults(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Table>> {
-    let faults = item.node.value.to_string().parse::<toml::Value>().ok()?.try_into();
-    faults.map_err(|_| reader.refuse(item, "is no list of faults")).ok()
+    let faults = item
+        .node
+        .value
+        .to_string()
+        .parse::<toml::Value>()
+        .ok()?
+        .try_into();
+    faults
+        .map_err(|_| reader.refuse(item, "is no list of faults"))
+        .ok()
 }
 
 fn write_faults(faults: &[Table]) -> Written {
     let list = toml::Value::from(faults.to_vec());
-    if faults.is_empty() { Written::Nothing } else { Written::Value(list.to_string()) }
+    if faults.is_empty() {
+        Written::Nothing
+    } else {
+        Written::Value(list.to_string())
+    }
 }
 
 /// Any value, as TOML. What it is laid over says whether it is right.
 pub(super) fn as_written(range: &'static str) -> Special<String> {
     let write = |value: &String| Written::Value(value.clone());
-    Special("", range, |_, item| Some(item.node.value.to_string()), write)
+    Special(
+        "",
+        range,
+        |_, item| Some(item.node.value.to_string()),
+        write,
+    )
 }
 
 #[cfg(test)]
@@ -113,9 +147,13 @@ mod tests {
     fn an_accident_has_the_kinds_of_its_faults() {
         let faults = "[{ slow = { servers = 'restart', factor = 2 } }]";
         let accident = format!("[{{ name = 'x', faults = {faults} }}]");
-        let scenario = fleet(&format!("servers.0.name = 'restart'\ndrill.accidents = {accident}"));
-        let kinds: Vec<&str> =
-            scenario.drill.accidents[0].kinds().map(|kind| kind.name()).collect();
+        let scenario = fleet(&format!(
+            "servers.0.name = 'restart'\ndrill.accidents = {accident}"
+        ));
+        let kinds: Vec<&str> = scenario.drill.accidents[0]
+            .kinds()
+            .map(|kind| kind.name())
+            .collect();
         assert_eq!(kinds, ["slow"]);
     }
 }

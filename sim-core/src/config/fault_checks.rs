@@ -12,13 +12,25 @@ use crate::document::prelude::*;
 const REPEATS_MAX: u64 = 100_000;
 
 pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
-    let Scenario { faults, servers, nodes, .. } = scenario;
+    let Scenario {
+        faults,
+        servers,
+        nodes,
+        ..
+    } = scenario;
     let is_sound = checker.limits.servers_ever <= SERVERS_MAX
         && nodes.count > 0
         && servers.iter().any(|group| group.count > 0);
-    let mut names: Vec<_> = servers.iter().filter_map(|group| group.name.as_ref()).collect();
+    let mut names: Vec<_> = servers
+        .iter()
+        .filter_map(|group| group.name.as_ref())
+        .collect();
     let hit = |(index, fault): (usize, &Fault)| {
-        if is_sound { fault.hit(scenario, index) } else { Vec::new() }
+        if is_sound {
+            fault.hit(scenario, index)
+        } else {
+            Vec::new()
+        }
     };
     let hits: Vec<_> = faults.iter().enumerate().map(hit).collect();
     for (index, fault) in faults.iter().enumerate() {
@@ -47,9 +59,19 @@ fn time(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
         "the run's arrivals are over by then; allowed: below the duration, {}",
         format_duration(scenario.duration_ns)
     );
-    checker.check(fault.at_ns < scenario.duration_ns, "at", &["duration"], message);
-    let Some(instead) = fault.kind.undone_by() else { return };
-    let message = format_args!("{} has no end; help: leave it out; {instead}", fault.kind.name());
+    checker.check(
+        fault.at_ns < scenario.duration_ns,
+        "at",
+        &["duration"],
+        message,
+    );
+    let Some(instead) = fault.kind.undone_by() else {
+        return;
+    };
+    let message = format_args!(
+        "{} has no end; help: leave it out; {instead}",
+        fault.kind.name()
+    );
     checker.check(fault.for_ns.is_none(), "for", &[], message);
 }
 
@@ -69,11 +91,21 @@ fn effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
                 scenario.duration_ns.saturating_add(scenario.drain_ns) / (*period_ns).max(1);
             let message =
                 format_args!("makes {repeats} crashes in the run; allowed: at most {REPEATS_MAX}");
-            checker.check(repeats <= REPEATS_MAX, "period", &["duration", "drain"], message);
+            checker.check(
+                repeats <= REPEATS_MAX,
+                "period",
+                &["duration", "drain"],
+                message,
+            );
         }
-        FaultKind::Slow { slowdown: Slowdown::Fixed(_), .. } => {
+        FaultKind::Slow {
+            slowdown: Slowdown::Fixed(_),
+            ..
+        } => {
             let message = "has no effect where servers count tokens; help: write factor = 3, say";
-            let counts_tokens = scenario.all_groups().any(|group| group.conduct.tokens.is_some());
+            let counts_tokens = scenario
+                .all_groups()
+                .any(|group| group.conduct.tokens.is_some());
             checker.check(!counts_tokens, "service", &["servers"], message);
         }
         FaultKind::Lie { load, latency, .. } => {
@@ -85,7 +117,12 @@ fn effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
         FaultKind::Reconnect { clients, .. } => {
             let message = "the trace has all requests; help: write clients = 0, or other arrivals";
             let is_trace = matches!(scenario.workload.arrivals, Arrivals::Trace(_));
-            checker.check(*clients == 0 || !is_trace, "clients", &["workload.arrivals"], message);
+            checker.check(
+                *clients == 0 || !is_trace,
+                "clients",
+                &["workload.arrivals"],
+                message,
+            );
         }
         FaultKind::Partition { a, b, .. } => {
             let message = "cuts nothing: servers send nothing to servers; \
@@ -140,7 +177,9 @@ fn presence(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checker
 
 /// Checks that no autoscaler decides the same.
 fn autoscaled(scenario: &Scenario, fault: &Fault, hit: &[Range<u32>], checker: &mut Checker) {
-    let mut scaled = scenario.groups_by_id().filter(|(_, group)| group.autoscale.is_some());
+    let mut scaled = scenario
+        .groups_by_id()
+        .filter(|(_, group)| group.autoscale.is_some());
     let is_hit = fault.kind.sets_stage() && scaled.any(|(ids, _)| overlap(hit, &[ids]));
     let message = "some of these are added and removed by an autoscaler; \
                    help: name servers of another group, or take `autoscale` out of theirs";
@@ -152,7 +191,9 @@ fn collision(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checke
     let fault = &scenario.faults[index];
     let mut earlier = scenario.faults.iter().zip(hits).take(index);
     let collides = |(other, hit): (&Fault, &Vec<_>)| fault.collides(&hits[index], other, hit);
-    let Some(other) = earlier.position(collides) else { return };
+    let Some(other) = earlier.position(collides) else {
+        return;
+    };
     let done = match fault.kind {
         FaultKind::Crash { .. } | FaultKind::Flap { .. } => "down",
         FaultKind::Slow { .. } => "slow",
@@ -163,7 +204,11 @@ fn collision(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checke
         "some of these are {done} already, by {other}; \
          help: let the earlier fault end first, or name others"
     );
-    let key = if fault.kind.hits_servers() { "servers" } else { "nodes" };
+    let key = if fault.kind.hits_servers() {
+        "servers"
+    } else {
+        "nodes"
+    };
     checker.check(false, key, &[&other], message);
 }
 
@@ -172,14 +217,23 @@ fn campaign(scenario: &Scenario, checker: &mut Checker) {
     let faults = chaos.rate * seconds(scenario.duration_ns);
     let message =
         format_args!("makes {faults:.0} faults in the run; allowed: at most {REPEATS_MAX}");
-    checker.check(faults <= REPEATS_MAX as f64, "chaos.rate", &["duration"], message);
+    checker.check(
+        faults <= REPEATS_MAX as f64,
+        "chaos.rate",
+        &["duration"],
+        message,
+    );
     let message = "a campaign needs a kind of fault; help: write kinds = [\"crash\"], say";
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
     let message = "drain servers that an autoscaler adds and removes; \
                    help: take drain out, or `autoscale` out of the servers";
     let fine = !(scenario.is_scaled() && chaos.kinds.iter().any(FaultKind::sets_stage));
     checker.check(fine, "chaos.kinds", &["servers.N.autoscale"], message);
-    if chaos.kinds.iter().any(|kind| matches!(kind, FaultKind::Partition { .. })) {
+    if chaos
+        .kinds
+        .iter()
+        .any(|kind| matches!(kind, FaultKind::Partition { .. }))
+    {
         timeout(scenario, "chaos.kinds", checker);
     }
 }

@@ -168,7 +168,10 @@ impl Members {
 
     pub(super) fn new(side: &Side, scenario: &Scenario, number: usize) -> Self {
         let ids = |targets: &Option<Targets>, total| {
-            targets.iter().flat_map(|targets| targets.ids(scenario, number, total)).collect()
+            targets
+                .iter()
+                .flat_map(|targets| targets.ids(scenario, number, total))
+                .collect()
         };
         Self {
             nodes: ids(&side.nodes, scenario.nodes.count),
@@ -213,13 +216,23 @@ impl Stop {
             }
             _ => (serves_ns, Change::Crash(End::Refusing)),
         };
-        let told_ns = grace_ns.filter(|ns| *ns > 0).map(|_| at_ns.saturating_add(pre_stop_ns));
-        Self { told_ns, ends_ns: at_ns.saturating_add(after_ns), end }
+        let told_ns = grace_ns
+            .filter(|ns| *ns > 0)
+            .map(|_| at_ns.saturating_add(pre_stop_ns));
+        Self {
+            told_ns,
+            ends_ns: at_ns.saturating_add(after_ns),
+            end,
+        }
     }
 
     /// `begin`: the change that announces it.
     fn put(&self, drafts: &mut Vec<Draft<Change>>, span: &Span<'_>, begin: Change) {
-        Span { end_ns: Some(self.ends_ns), ..*span }.put(drafts, begin, self.end);
+        Span {
+            end_ns: Some(self.ends_ns),
+            ..*span
+        }
+        .put(drafts, begin, self.end);
         if let Some(told_ns) = self.told_ns.filter(|told_ns| *told_ns < self.ends_ns) {
             span.at(drafts, told_ns, true, Change::Stop);
         }
@@ -234,8 +247,15 @@ impl Plan {
 
         for (number, fault) in all_faults(scenario, replication).iter().enumerate() {
             let hit = fault.hit(scenario, number);
-            let end_ns = fault.for_ns.map(|for_ns| fault.at_ns.saturating_add(for_ns));
-            let span = Span { ticks, hit: &hit, at_ns: fault.at_ns, end_ns };
+            let end_ns = fault
+                .for_ns
+                .map(|for_ns| fault.at_ns.saturating_add(for_ns));
+            let span = Span {
+                ticks,
+                hit: &hit,
+                at_ns: fault.at_ns,
+                end_ns,
+            };
             // All kinds are named, so that a new one does not compile until it does something.
             match &fault.kind {
                 &FaultKind::Crash { silent, vanish, .. } => {
@@ -248,10 +268,17 @@ impl Plan {
                 &FaultKind::Slow { slowdown, .. } => {
                     span.put(&mut servers, Change::Slow(slowdown), Change::Heal);
                 }
-                &FaultKind::FailFast { share, passes_checks, .. } => {
+                &FaultKind::FailFast {
+                    share,
+                    passes_checks,
+                    ..
+                } => {
                     span.put(
                         &mut servers,
-                        Change::FailFast { share, passes_checks },
+                        Change::FailFast {
+                            share,
+                            passes_checks,
+                        },
                         Change::Sound,
                     );
                 }
@@ -272,9 +299,18 @@ impl Plan {
                     span.put(&mut reports, Lie(Some([load, latency])), Lie(None));
                 }
                 &FaultKind::Inconsistent { what, share, .. } => {
-                    span.put(&mut reports, Inconsistent(Some((what, share))), Inconsistent(None));
+                    span.put(
+                        &mut reports,
+                        Inconsistent(Some((what, share))),
+                        Inconsistent(None),
+                    );
                 }
-                &FaultKind::Flap { period_ns, up, silent, .. } => {
+                &FaultKind::Flap {
+                    period_ns,
+                    up,
+                    silent,
+                    ..
+                } => {
                     let crash = Change::Crash(End::new(silent, false));
                     for cycle in span.cycles(period_ns, up, limit_ns) {
                         cycle.put(&mut servers, crash, Change::Recover);
@@ -285,14 +321,23 @@ impl Plan {
                     plan.say_goodbye(scenario, &hit, fault.at_ns, stop.ends_ns);
                     stop.put(&mut servers, &span, Change::Leave);
                 }
-                FaultKind::Restart { every_ns, grace_ns, down_ns, .. } => {
+                FaultKind::Restart {
+                    every_ns,
+                    grace_ns,
+                    down_ns,
+                    ..
+                } => {
                     let mut at_ns = fault.at_ns;
                     for server in in_turn(scenario, &hit) {
                         let range = server..server + 1;
                         let one = std::slice::from_ref(&range);
                         let stop = Stop::new(scenario, one, at_ns, *grace_ns);
                         plan.say_goodbye(scenario, one, at_ns, stop.ends_ns);
-                        let span = Span { hit: one, at_ns, ..span };
+                        let span = Span {
+                            hit: one,
+                            at_ns,
+                            ..span
+                        };
                         stop.put(&mut servers, &span, Change::Drain);
                         let back_ns = stop.ends_ns.saturating_add(*down_ns);
                         span.at(&mut servers, back_ns, false, Change::Open);
@@ -310,14 +355,25 @@ impl Plan {
                     span.at(&mut nodes, fault.at_ns, false, NodeChange::Join);
                 }
                 &FaultKind::Reconnect { clients, within_ns } => {
-                    plan.reconnects.push(Reconnect { at_ns: fault.at_ns, clients, within_ns });
+                    plan.reconnects.push(Reconnect {
+                        at_ns: fault.at_ns,
+                        clients,
+                        within_ns,
+                    });
                 }
                 FaultKind::Partition { a, b, one_way } => {
                     let (a, b) = (
                         Members::new(a, scenario, number),
                         Members::new(b, scenario, number + OTHER_SIDE),
                     );
-                    plan.cut(Partition { a, b, one_way: *one_way }, &span);
+                    plan.cut(
+                        Partition {
+                            a,
+                            b,
+                            one_way: *one_way,
+                        },
+                        &span,
+                    );
                 }
             }
         }
@@ -335,8 +391,15 @@ impl Plan {
 
     /// What is on its way then still finds the server, if the grace is long enough.
     fn say_goodbye(&mut self, scenario: &Scenario, hit: &[Range<u32>], at_ns: Nanos, end: Nanos) {
-        let told_ns = end.saturating_sub(scenario.arrived_after_ns() as Nanos).max(at_ns);
-        self.goodbyes.extend(hit.iter().cloned().flatten().map(|server| (server, told_ns)));
+        let told_ns = end
+            .saturating_sub(scenario.arrived_after_ns() as Nanos)
+            .max(at_ns);
+        self.goodbyes.extend(
+            hit.iter()
+                .cloned()
+                .flatten()
+                .map(|server| (server, told_ns)),
+        );
     }
 
     fn cut(&mut self, sides: Partition, span: &Span<'_>) {
@@ -344,21 +407,30 @@ impl Plan {
         self.partitions.push(sides);
         for (at_ns, begins) in [(Some(span.at_ns), true), (span.end_ns, false)] {
             let quantum = at_ns.map(|at_ns| span.ticks.quantum_from(at_ns));
-            self.links.extend(quantum.map(|quantum| PlannedCut { quantum, partition, begins }));
+            self.links.extend(quantum.map(|quantum| PlannedCut {
+                quantum,
+                partition,
+                begins,
+            }));
         }
     }
 
     /// Adds changes behind those planned for the same moment.
     pub fn add(&mut self, changes: Vec<Planned<Change>>) {
         for change in changes {
-            let at = self.servers.partition_point(|planned| planned.quantum <= change.quantum);
+            let at = self
+                .servers
+                .partition_point(|planned| planned.quantum <= change.quantum);
             self.servers.insert(at, change);
         }
     }
 
     /// Whether the machine of a server is gone in a quantum.
     pub fn has_vanished(&self, server: u32, quantum: u64) -> bool {
-        let past = self.servers.iter().take_while(|planned| planned.quantum <= quantum);
+        let past = self
+            .servers
+            .iter()
+            .take_while(|planned| planned.quantum <= quantum);
         let of_server = past.filter(|planned| (planned.first..planned.end).contains(&server));
         of_server.fold(false, |is_gone, planned| match planned.change {
             Change::Crash(end) => end == End::Vanished,
@@ -369,7 +441,9 @@ impl Plan {
 
     /// When a server next closes its connections in peace after `at_ns` [ns]; `Nanos::MAX`: never.
     pub fn next_goodbye_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
-        let next = self.goodbyes.partition_point(|&goodbye| goodbye <= (server, at_ns));
+        let next = self
+            .goodbyes
+            .partition_point(|&goodbye| goodbye <= (server, at_ns));
         let next = self.goodbyes.get(next).filter(|next| next.0 == server);
         next.map_or(Nanos::MAX, |&(_, told_ns)| told_ns)
     }
@@ -395,15 +469,23 @@ struct Span<'a> {
 impl Span<'_> {
     /// The times in which flapping servers are down.
     fn cycles(self, period_ns: Nanos, up: f64, limit_ns: Nanos) -> impl Iterator<Item = Self> {
-        let (down_ns, end_ns) =
-            ((period_ns as f64 * (1.0 - up)) as Nanos, self.end_ns.unwrap_or(Nanos::MAX));
+        let (down_ns, end_ns) = (
+            (period_ns as f64 * (1.0 - up)) as Nanos,
+            self.end_ns.unwrap_or(Nanos::MAX),
+        );
         let starts = successors(Some(self.at_ns), move |at_ns| Some(at_ns + period_ns));
-        starts.take_while(move |at_ns| *at_ns < end_ns.min(limit_ns)).filter_map(move |at_ns| {
-            let up_ns = (at_ns + down_ns).min(end_ns);
-            // The last cycle may end before the next quantum.
-            let lasts = self.ticks.quantum_from(up_ns) > self.ticks.quantum_from(at_ns);
-            lasts.then_some(Self { at_ns, end_ns: Some(up_ns), ..self })
-        })
+        starts
+            .take_while(move |at_ns| *at_ns < end_ns.min(limit_ns))
+            .filter_map(move |at_ns| {
+                let up_ns = (at_ns + down_ns).min(end_ns);
+                // The last cycle may end before the next quantum.
+                let lasts = self.ticks.quantum_from(up_ns) > self.ticks.quantum_from(at_ns);
+                lasts.then_some(Self {
+                    at_ns,
+                    end_ns: Some(up_ns),
+                    ..self
+                })
+            })
     }
 
     fn put<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, start: C, end: C) {
@@ -416,7 +498,15 @@ impl Span<'_> {
     fn at<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, at_ns: Nanos, begins: bool, change: C) {
         let quantum = self.ticks.quantum_from(at_ns);
         for ids in self.hit {
-            drafts.push((begins, Planned { quantum, first: ids.start, end: ids.end, change }));
+            drafts.push((
+                begins,
+                Planned {
+                    quantum,
+                    first: ids.start,
+                    end: ids.end,
+                    change,
+                },
+            ));
         }
     }
 }

@@ -44,8 +44,15 @@ impl Fault {
             None => String::new(),
         };
         if let FaultKind::Partition { a, b, one_way } = &self.kind {
-            let (from, to) = if *one_way { ("from", "to") } else { ("between", "and") };
-            let (a, b) = (side(a, scenario, number), side(b, scenario, number + OTHER_SIDE));
+            let (from, to) = if *one_way {
+                ("from", "to")
+            } else {
+                ("between", "and")
+            };
+            let (a, b) = (
+                side(a, scenario, number),
+                side(b, scenario, number + OTHER_SIDE),
+            );
             return format!("at {at}: messages {from} {a} {to} {b} are lost{lasts}");
         }
         if let FaultKind::Reconnect { clients, within_ns } = self.kind {
@@ -54,10 +61,18 @@ impl Fault {
         }
         let (hit, is_node) = (self.hit(scenario, number), self.kind.hits_nodes());
         let [whom, ids] = those(scenario, &hit, is_node);
-        let subject = if is_node { " Load balancers " } else { " Servers " };
+        let subject = if is_node {
+            " Load balancers "
+        } else {
+            " Servers "
+        };
         let clause = self.kind.about().split('.').next().unwrap_or_default();
         let does = clause.trim_start_matches(subject);
-        let does = if whom.starts_with("1 ") { singular(does) } else { does.to_owned() };
+        let does = if whom.starts_with("1 ") {
+            singular(does)
+        } else {
+            does.to_owned()
+        };
         let is_told = matches!(
             self.kind,
             FaultKind::Remove { grace_ns: None, .. } | FaultKind::Restart { grace_ns: None, .. }
@@ -85,7 +100,11 @@ impl Fault {
     /// Whether it hits all servers that there are at the start, or all load balancers.
     pub fn hits_all(&self, scenario: &Scenario, number: usize) -> bool {
         let (whom, hit) = self.whom(scenario, number);
-        let all = if whom == "nodes" { scenario.nodes.count } else { scenario.configured_count() };
+        let all = if whom == "nodes" {
+            scenario.nodes.count
+        } else {
+            scenario.configured_count()
+        };
         hit.iter().map(Range::len).sum::<usize>() == all as usize
     }
 
@@ -96,7 +115,9 @@ impl Fault {
             Written::Table(pairs) if !matches!(self.kind, FaultKind::Add { .. }) => Some(pairs),
             _ => None,
         });
-        let pairs = tables.flatten().map(|(key, value)| (key, value.to_string().replace('"', "")));
+        let pairs = tables
+            .flatten()
+            .map(|(key, value)| (key, value.to_string().replace('"', "")));
         let is_shown = |(key, value): &(String, String)| {
             !["servers", "nodes"].contains(&key.as_str())
                 && !["false", "fail"].contains(&value.as_str())
@@ -115,10 +136,15 @@ fn told_ago(scenario: &Scenario) -> String {
     let ago: BTreeSet<Nanos> = policies.clone().filter_map(known).collect();
     let ago = ago.into_iter().map(show).collect::<Vec<_>>().join(" or ");
     let untold = policies.filter(|policy| known(*policy).is_none());
-    let untold: Vec<&str> = untold.map(|policy| scenario.policies[policy].name()).collect();
+    let untold: Vec<&str> = untold
+        .map(|policy| scenario.policies[policy].name())
+        .collect();
     let told = (!ago.is_empty()).then(|| format!("{ago} after load balancers are told"));
     let untold = (!untold.is_empty()).then(|| format!("nobody tells {}", untold.join(", ")));
-    told.into_iter().chain(untold).collect::<Vec<_>>().join("; ")
+    told.into_iter()
+        .chain(untold)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// The verb of one server: `crash` becomes `crashes`.
@@ -135,7 +161,9 @@ fn singular(does: &str) -> String {
 /// One side of a partition.
 fn side(side: &Side, scenario: &Scenario, number: usize) -> String {
     let Members { nodes, servers } = Members::new(side, scenario, number);
-    let members = [(nodes, true), (servers, false)].into_iter().filter(|(ids, _)| !ids.is_empty());
+    let members = [(nodes, true), (servers, false)]
+        .into_iter()
+        .filter(|(ids, _)| !ids.is_empty());
     let members = members.map(|(ids, is_node)| {
         let [whom, ids] = those(scenario, &ids, is_node);
         format!("{whom} ({ids})")
@@ -149,7 +177,9 @@ fn those(scenario: &Scenario, ids: &[Range<u32>], is_node: bool) -> [String; 2] 
         let total = scenario.nodes.count;
         (total, "load balancer", vec![(0..total, None)])
     } else {
-        let groups = scenario.groups_by_id().map(|(ids, group)| (ids, group.name.as_deref()));
+        let groups = scenario
+            .groups_by_id()
+            .map(|(ids, group)| (ids, group.name.as_deref()));
         (scenario.server_count(), "server", groups.collect())
     };
     let parts = ids.iter().flat_map(|ids| {
@@ -162,9 +192,21 @@ fn those(scenario: &Scenario, ids: &[Range<u32>], is_node: bool) -> [String; 2] 
     let (mut listed, mut left, mut last_name) = (Vec::new(), count, "");
     for (name, part) in parts.take(RANGES_MAX) {
         left -= part.len();
-        let end = if part.len() > 1 { format!(" to {}", part.end - 1) } else { String::new() };
-        let name = if std::mem::replace(&mut last_name, name) == name { "" } else { name };
-        listed.push(format!("{name} {}{end}", part.start).trim_start().to_owned());
+        let end = if part.len() > 1 {
+            format!(" to {}", part.end - 1)
+        } else {
+            String::new()
+        };
+        let name = if std::mem::replace(&mut last_name, name) == name {
+            ""
+        } else {
+            name
+        };
+        listed.push(
+            format!("{name} {}{end}", part.start)
+                .trim_start()
+                .to_owned(),
+        );
     }
     let more = match (count, left) {
         (0, _) => "none".to_owned(),
@@ -172,5 +214,8 @@ fn those(scenario: &Scenario, ids: &[Range<u32>], is_node: bool) -> [String; 2] 
         _ => format!(" and {left} more"),
     };
     let s = if total == 1 { "" } else { "s" };
-    [format!("{count} of {total} {noun}{s}"), listed.join(", ") + &more]
+    [
+        format!("{count} of {total} {noun}{s}"),
+        listed.join(", ") + &more,
+    ]
 }

@@ -185,7 +185,12 @@ settings! {
 impl Side {
     fn check(&self, checker: &mut Checker) {
         let is_somebody = self.nodes.is_some() || self.servers.is_some();
-        checker.check(is_somebody, "", &[], "is empty; allowed: nodes, servers, or both");
+        checker.check(
+            is_somebody,
+            "",
+            &[],
+            "is empty; allowed: nodes, servers, or both",
+        );
     }
 }
 
@@ -194,7 +199,14 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
     let count = |group: &ServerGroup| u64::from(group.count);
     for number in 0..scenario.faults.len() {
         let mut fault = scenario.faults[number].clone();
-        let FaultKind::Restart { surge, every_ns, grace_ns, down_ns, .. } = &mut fault.kind else {
+        let FaultKind::Restart {
+            surge,
+            every_ns,
+            grace_ns,
+            down_ns,
+            ..
+        } = &mut fault.kind
+        else {
             continue;
         };
         let (every_ns, grace_ns, down_ns) = (*every_ns, *grace_ns, *down_ns);
@@ -205,23 +217,42 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
         }
         let hit = fault.hit(scenario, number);
         let first = hit.first().map_or(0, |ids| ids.start);
-        let like = scenario.groups_by_id().find(|(ids, _)| ids.contains(&first));
-        let Some(mut group) = like.map(|(_, group)| group.clone()) else { continue };
+        let like = scenario
+            .groups_by_id()
+            .find(|(ids, _)| ids.contains(&first));
+        let Some(mut group) = like.map(|(_, group)| group.clone()) else {
+            continue;
+        };
         let zones = group.by_zone.len() as u32;
         for ((_, count), place) in group.by_zone.iter_mut().zip(0..) {
             *count = (surge + zones - 1 - place) / zones;
         }
         let servers = scenario.planned_count();
-        let added = ServerGroup { name: None, count: surge, autoscale: None, ..group };
+        let added = ServerGroup {
+            name: None,
+            count: surge,
+            autoscale: None,
+            ..group
+        };
         let last_ns = hit.iter().map(Range::len).sum::<usize>() as Nanos * every_ns;
         let add = FaultKind::Add { group: added };
-        scenario.faults.push(Fault { at_ns: fault.at_ns, for_ns: None, kind: add });
+        scenario.faults.push(Fault {
+            at_ns: fault.at_ns,
+            for_ns: None,
+            kind: add,
+        });
         fault.at_ns += every_ns;
         let end_ns = fault.at_ns.saturating_add(last_ns).saturating_add(down_ns);
         if end_ns < scenario.duration_ns {
-            let remove =
-                FaultKind::Remove { servers: Targets::Ids(servers..servers + surge), grace_ns };
-            scenario.faults.push(Fault { at_ns: end_ns, for_ns: None, kind: remove });
+            let remove = FaultKind::Remove {
+                servers: Targets::Ids(servers..servers + surge),
+                grace_ns,
+            };
+            scenario.faults.push(Fault {
+                at_ns: end_ns,
+                for_ns: None,
+                kind: remove,
+            });
         }
         scenario.faults[number] = fault;
     }
@@ -241,7 +272,12 @@ fn added(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
                 });
                 let (count, by_zone) = counts.unwrap_or((1, ByZone::new()));
                 let like = named(reader, &like).unwrap_or_default();
-                *group = ServerGroup { name, count, by_zone, ..like };
+                *group = ServerGroup {
+                    name,
+                    count,
+                    by_zone,
+                    ..like
+                };
             }
             None => group.keys(keys),
         },
@@ -249,7 +285,10 @@ fn added(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
     }
     if group.autoscale.take().is_some() {
         let allowed = "a group without autoscale; or a higher autoscale.max instead of this fault";
-        keys.refuse("an autoscaler adds servers when the load asks for them", allowed);
+        keys.refuse(
+            "an autoscaler adds servers when the load asks for them",
+            allowed,
+        );
     }
 }
 
@@ -258,7 +297,13 @@ fn named(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ServerGroup
     if let Some(node) = reader.named.get(&name).cloned() {
         // Errors of the group were reported where it is declared.
         let (errors, invalid) = (reader.errors.len(), reader.invalid.len());
-        let group = Table.read(reader, &Item { path: item.path.clone(), node: &node });
+        let group = Table.read(
+            reader,
+            &Item {
+                path: item.path.clone(),
+                node: &node,
+            },
+        );
         reader.errors.truncate(errors);
         reader.invalid.truncate(invalid);
         return group;
@@ -308,7 +353,10 @@ impl FaultKind {
 
     /// Whether it changes nothing but heartbeats.
     pub fn is_of_heartbeats(&self) -> bool {
-        matches!(self.changes(), Some(("loss" | "delay" | "truth" | "sense", _)))
+        matches!(
+            self.changes(),
+            Some(("loss" | "delay" | "truth" | "sense", _))
+        )
     }
 
     /// Whether it decides when servers take requests.
@@ -356,12 +404,19 @@ impl Fault {
         if let FaultKind::Add { .. } = self.kind {
             let is_added = |fault: &&Self| matches!(fault.kind, FaultKind::Add { .. });
             let earlier = scenario.faults[..number].iter().filter(is_added).count();
-            let ids = scenario.groups_by_id().nth(scenario.servers.len() + earlier);
+            let ids = scenario
+                .groups_by_id()
+                .nth(scenario.servers.len() + earlier);
             return ids.into_iter().map(|(ids, _)| ids).collect();
         }
-        let Some((_, targets)) = self.kind.changes() else { return Vec::new() };
-        let total =
-            if self.kind.hits_nodes() { scenario.nodes.count } else { scenario.configured_count() };
+        let Some((_, targets)) = self.kind.changes() else {
+            return Vec::new();
+        };
+        let total = if self.kind.hits_nodes() {
+            scenario.nodes.count
+        } else {
+            scenario.configured_count()
+        };
         targets.ids(scenario, number, total)
     }
 
@@ -382,5 +437,6 @@ impl Fault {
 }
 
 pub(super) fn overlap(some: &[Range<u32>], others: &[Range<u32>]) -> bool {
-    some.iter().any(|a| others.iter().any(|b| a.start < b.end && b.start < a.end))
+    some.iter()
+        .any(|a| others.iter().any(|b| a.start < b.end && b.start < a.end))
 }

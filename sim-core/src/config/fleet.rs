@@ -155,7 +155,9 @@ pub(super) fn server_groups(
         rows! { keys; "servers" => groups = Vec::new(), Tables, "required"; }
     }
     if let Keys::Read(reader, _) = keys {
-        let calls = groups.iter_mut().filter_map(|group| group.conduct.calls.as_mut());
+        let calls = groups
+            .iter_mut()
+            .filter_map(|group| group.conduct.calls.as_mut());
         calls.for_each(|calls| calls.learn(&reader.calls));
     }
     keys.check(|checker| {
@@ -175,7 +177,9 @@ pub(super) fn server_groups(
         reader.capacity_per_s = is_known.then_some(capacity);
         let items = section.read(reader, "servers", list).unwrap_or_default();
         for (group, item) in groups.iter().zip(items) {
-            reader.named.extend(group.name.clone().map(|name| (name, item.node.clone())));
+            reader
+                .named
+                .extend(group.name.clone().map(|name| (name, item.node.clone())));
         }
     }
 }
@@ -183,11 +187,19 @@ pub(super) fn server_groups(
 impl EngineConfig {
     /// Computes the values that the file leaves out. `lookahead_ns` is the smallest delay.
     pub(super) fn complete(&mut self, [lookahead_ns, duration_ns, heartbeat_ns]: [Nanos; 3]) {
-        let Self { tick_ns, quantum_ns, sample_interval_ns } = self;
+        let Self {
+            tick_ns,
+            quantum_ns,
+            sample_interval_ns,
+        } = self;
         // The checks refuse a lookahead of 0, but they come later.
         let window_ns = lookahead_ns.clamp(1, TICK_NS_MAX);
         if *quantum_ns == UNSET {
-            *quantum_ns = if *tick_ns == UNSET { window_ns } else { *tick_ns };
+            *quantum_ns = if *tick_ns == UNSET {
+                window_ns
+            } else {
+                *tick_ns
+            };
         }
         if *tick_ns == UNSET {
             *tick_ns = largest_divisor(*quantum_ns, window_ns);
@@ -205,7 +217,11 @@ impl EngineConfig {
         checker: &mut Checker,
         [lookahead_ns, duration_ns, longest_ns]: [Nanos; 3],
     ) {
-        let Self { tick_ns, quantum_ns, sample_interval_ns } = *self;
+        let Self {
+            tick_ns,
+            quantum_ns,
+            sample_interval_ns,
+        } = *self;
         let (lookahead, quantum) = (format_duration(lookahead_ns), format_duration(quantum_ns));
         let is_multiple = |value: Nanos, of: Nanos| of > 0 && value.is_multiple_of(of);
         let message = format_args!(
@@ -213,7 +229,12 @@ impl EngineConfig {
              arrive in the same one; allowed: at most {lookahead}; \
              help: leave it out, or raise the smallest delay of [network]"
         );
-        checker.check(tick_ns <= lookahead_ns, "engine.tick", &["network"], message);
+        checker.check(
+            tick_ns <= lookahead_ns,
+            "engine.tick",
+            &["network"],
+            message,
+        );
         let message = "is longer than moments inside a tick can tell apart; \
                        allowed: at most 536870912ns (2^29)";
         checker.check(tick_ns <= TICK_NS_MAX, "engine.tick", &[], message);
@@ -225,7 +246,13 @@ impl EngineConfig {
         );
         let fits = is_multiple(quantum_ns, tick_ns);
         checker.check(fits, "engine.tick", &["engine.quantum"], message);
-        let rests_on = ["engine.quantum", "engine.tick", "duration", "drain", "network"];
+        let rests_on = [
+            "engine.quantum",
+            "engine.tick",
+            "duration",
+            "drain",
+            "network",
+        ];
         let message = format_args!(
             "must be a multiple of the control quantum; allowed: a multiple of {quantum}"
         );
@@ -234,7 +261,12 @@ impl EngineConfig {
         let bins = duration_ns / sample_interval_ns.max(1);
         let message =
             format_args!("makes {bins} bins of the time series; allowed: at most 1000000 bins");
-        checker.check(bins <= 1_000_000, "engine.sample_interval", &rests_on[..3], message);
+        checker.check(
+            bins <= 1_000_000,
+            "engine.sample_interval",
+            &rests_on[..3],
+            message,
+        );
         // Quanta are counted in 32 bits.
         let (quanta, quanta_max) = (longest_ns / quantum_ns.max(1), u32::MAX);
         let message = format_args!(
@@ -254,7 +286,10 @@ fn sample_quanta(most: u64, heartbeat: u64) -> u64 {
         }
         a
     };
-    (1..=most).rev().find(|&count| gcd(count, heartbeat.max(1)) == 1).unwrap_or(1)
+    (1..=most)
+        .rev()
+        .find(|&count| gcd(count, heartbeat.max(1)) == 1)
+        .unwrap_or(1)
 }
 
 /// The largest divisor of `n` that is at most `at_most`, both above 0.
@@ -317,7 +352,10 @@ mod tests {
     fn largest_divisor_equals_search() {
         for n in 1..200 {
             for at_most in 1..210 {
-                let expected = (1..=at_most).filter(|d| n % d == 0).max().expect("1 divides");
+                let expected = (1..=at_most)
+                    .filter(|d| n % d == 0)
+                    .max()
+                    .expect("1 divides");
                 assert_eq!(largest_divisor(n, at_most), expected, "{n} {at_most}");
             }
         }

@@ -17,8 +17,9 @@ use crate::document::prelude::*;
 use crate::document::toml_tree::{self, quoted};
 
 /// Keys that a fleet behind has from the file.
-const OF_ALL: [&str; 8] =
-    ["duration", "warmup", "drain", "seed", "network", "engine", "trust", "view"];
+const OF_ALL: [&str; 8] = [
+    "duration", "warmup", "drain", "seed", "network", "engine", "trust", "view",
+];
 /// Others that a fleet cannot have.
 #[rustfmt::skip] // One row.
 const OF_FILE: [&str; 9] =
@@ -50,7 +51,10 @@ impl FleetBehind {
             }
         }
         let path = join("fleet", &toml_tree::name(&self.name));
-        format!("\n[{path}]\n{}", self.scenario.sections(&(path.clone() + "."), pairs))
+        format!(
+            "\n[{path}]\n{}",
+            self.scenario.sections(&(path.clone() + "."), pairs)
+        )
     }
 }
 
@@ -63,17 +67,44 @@ pub struct Table {
 }
 
 impl Table {
-    fn new(root: &Node, Entry { key, key_place, node }: &Entry, caller: usize) -> Self {
+    fn new(
+        root: &Node,
+        Entry {
+            key,
+            key_place,
+            node,
+        }: &Entry,
+        caller: usize,
+    ) -> Self {
         // Callers of a database hear nothing of its load.
         let text = "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '1/s'";
         let mut tree = Node::built_in(text);
-        let name = Node { value: Value::Text(key.clone()), place: key_place.clone() };
-        let name = Entry { key: "name".to_owned(), key_place: key_place.clone(), node: name };
-        lay(&mut tree, &Node { value: Value::Table(vec![name]), ..node.clone() }, &|_| true);
+        let name = Node {
+            value: Value::Text(key.clone()),
+            place: key_place.clone(),
+        };
+        let name = Entry {
+            key: "name".to_owned(),
+            key_place: key_place.clone(),
+            node: name,
+        };
+        lay(
+            &mut tree,
+            &Node {
+                value: Value::Table(vec![name]),
+                ..node.clone()
+            },
+            &|_| true,
+        );
         lay(&mut tree, root, &|key| OF_ALL.contains(&key));
         lay(&mut tree, node, &|_| true);
         complete_groups(&mut tree);
-        Self { name: key.clone(), tree, caller, has_zones: false }
+        Self {
+            name: key.clone(),
+            tree,
+            caller,
+            has_zones: false,
+        }
     }
 
     fn path(&self) -> String {
@@ -88,7 +119,11 @@ impl Table {
         lay(&mut self.tree, &Node::built_in(&follows), &|_| true);
         if !self.tree.has("nodes.count") {
             // Each caller has a load balancer of its own, in its zone.
-            let zones = if self.has_zones { calling.server_zones() } else { Vec::new() };
+            let zones = if self.has_zones {
+                calling.server_zones()
+            } else {
+                Vec::new()
+            };
             let mut by_zone: BTreeMap<&str, u32> = BTreeMap::new();
             for zone in zones {
                 *by_zone.entry(zone).or_default() += 1;
@@ -98,7 +133,11 @@ impl Table {
                 [] => calling.server_count().to_string(),
                 by_zone => format!("{{ {} }}", by_zone.join(", ")),
             };
-            lay(&mut self.tree, &Node::built_in(&format!("nodes.count = {count}")), &|_| true);
+            lay(
+                &mut self.tree,
+                &Node::built_in(&format!("nodes.count = {count}")),
+                &|_| true,
+            );
         }
     }
 }
@@ -114,9 +153,14 @@ fn groups(tree: &mut Node) -> &mut [Node] {
 /// A group that only calls is a proxy.
 fn complete_groups(tree: &mut Node) {
     for group in groups(tree) {
-        let Some(calls) = group.entry_mut("calls") else { continue };
+        let Some(calls) = group.entry_mut("calls") else {
+            continue;
+        };
         spell_out(calls);
-        if !["capacity", "service", "tokens"].iter().any(|key| group.has(key)) {
+        if !["capacity", "service", "tokens"]
+            .iter()
+            .any(|key| group.has(key))
+        {
             let mut proxy = Node::built_in(PROXY);
             lay(&mut proxy, group, &|_| true);
             *group = proxy;
@@ -131,7 +175,16 @@ fn refuse(
     keys: &[&str],
     why: [&str; 2],
 ) {
-    let (path, Node { value: Value::Table(entries), .. }) = table else { return };
+    let (
+        path,
+        Node {
+            value: Value::Table(entries),
+            ..
+        },
+    ) = table
+    else {
+        return;
+    };
     entries.retain(|Entry { key, key_place, .. }| {
         let is_out = keys.contains(&&**key);
         if is_out {
@@ -144,9 +197,17 @@ fn refuse(
 
 /// The tables of the file, without keys that no fleet behind has.
 fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
-    let Some(fleet) = root.get("fleet") else { return Some(Vec::new()) };
+    let Some(fleet) = root.get("fleet") else {
+        return Some(Vec::new());
+    };
     let Value::Table(mut entries) = fleet.value.clone() else {
-        reader.refuse_type(&Item { path: "fleet".into(), node: fleet }, "a table");
+        reader.refuse_type(
+            &Item {
+                path: "fleet".into(),
+                node: fleet,
+            },
+            "a table",
+        );
         return None;
     };
     for Entry { key, node, .. } in &mut entries {
@@ -156,21 +217,36 @@ fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
             return None;
         }
         if key == FRONT {
-            let error =
-                reader.refuse_at(&path, Some(&node.place), "is the name of the fleet in front");
+            let error = reader.refuse_at(
+                &path,
+                Some(&node.place),
+                "is the name of the fleet in front",
+            );
             error.fix = Some("choose another name".to_owned());
         }
         reader.errors.extend(one_word_for_policy(node));
-        let of_all =
-            ["is the same for all fleets", "write it for the whole file, outside of [fleet]"];
-        refuse(reader, (&path, node), &[&OF_ALL[..], &OF_FILE].concat(), of_all);
+        let of_all = [
+            "is the same for all fleets",
+            "write it for the whole file, outside of [fleet]",
+        ];
+        refuse(
+            reader,
+            (&path, node),
+            &[&OF_ALL[..], &OF_FILE].concat(),
+            of_all,
+        );
         if let Some(workload) = node.entry_mut("workload") {
             let called = [
                 "is not for a fleet that others call: their requests are its arrivals",
                 "leave it out",
             ];
             let path = join(&path, "workload");
-            refuse(reader, (&path, &mut workload.node), &["arrivals", "sessions"], called);
+            refuse(
+                reader,
+                (&path, &mut workload.node),
+                &["arrivals", "sessions"],
+                called,
+            );
         }
     }
     Some(entries)
@@ -195,22 +271,33 @@ fn problem(name: &str, caller: usize, known: &[Table], all: &[Entry]) -> Option<
     (by != caller).then(|| {
         let by = by
             .checked_sub(1)
-            .map_or("the fleet in front".to_owned(), |by| format!("`{}`", known[by].name));
+            .map_or("the fleet in front".to_owned(), |by| {
+                format!("`{}`", known[by].name)
+            });
         let fix =
             format!("write a second fleet that is like `{name}`, with its share of the servers");
-        [format!("{by} calls `{name}` too, and that is not possible yet"), fix]
+        [
+            format!("{by} calls `{name}` too, and that is not possible yet"),
+            fix,
+        ]
     })
 }
 
 /// Finds the fleets behind, from the front to the back, and tells the reader what their calls cost.
 pub fn find(root: &mut Node, reader: &mut SettingsReader<'_>, source: &Source<'_>) -> Vec<Table> {
     complete_groups(root);
-    let Some(entries) = tables(root, reader) else { return Vec::new() };
+    let Some(entries) = tables(root, reader) else {
+        return Vec::new();
+    };
     let mut found: Vec<Table> = Vec::new();
     let mut caller = 0;
     while caller <= found.len() {
         let called = called(root, &mut found, &entries, caller, reader);
-        found.extend(called.into_iter().map(|entry| Table::new(root, entry, caller)));
+        found.extend(
+            called
+                .into_iter()
+                .map(|entry| Table::new(root, entry, caller)),
+        );
         caller += 1;
     }
     let is_idle = |entry: &&Entry| found.iter().all(|table| table.name != entry.key);
@@ -219,7 +306,9 @@ pub fn find(root: &mut Node, reader: &mut SettingsReader<'_>, source: &Source<'_
         let path = join("fleet", &toml_tree::name(&idle.key));
         let error = reader.refuse_at(&path, Some(&idle.key_place), "nobody calls this fleet");
         let name = quoted(&idle.key);
-        error.fix = Some(format!("add calls = {name} to the [[servers]] that need it"));
+        error.fix = Some(format!(
+            "add calls = {name} to the [[servers]] that need it"
+        ));
     }
     for table in found.iter_mut().rev() {
         let scenario = Scenario::read(&mut reader.again(), &table.tree, source.custom);
@@ -245,8 +334,12 @@ fn called<'e>(
     let groups = groups(table.map_or(root, |table| &mut table.tree)).to_vec();
     let mut new: Vec<&Entry> = Vec::new();
     for (number, group) in groups.iter().enumerate() {
-        let Some(node) = group.at("calls.fleet") else { continue };
-        let Value::Text(name) = &node.value else { continue };
+        let Some(node) = group.at("calls.fleet") else {
+            continue;
+        };
+        let Value::Text(name) = &node.value else {
+            continue;
+        };
         if let Some([problem, fix]) = problem(name, caller, known, entries) {
             let path = join(&path, &format!("servers.{number}.calls.fleet"));
             reader.refuse(&Item { path, node }, problem).fix = Some(fix);
@@ -268,7 +361,10 @@ pub fn read(
 ) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     for mut table in tables {
-        let calling = table.caller.checked_sub(1).map(|place| &front.behind[place].scenario);
+        let calling = table
+            .caller
+            .checked_sub(1)
+            .map(|place| &front.behind[place].scenario);
         table.complete(front, calling.unwrap_or(front));
         let mut reader = reader.again();
         let mut scenario = Scenario::read(&mut reader, &table.tree, source.custom);
@@ -281,7 +377,13 @@ pub fn read(
         let comes_back =
             |fault: &Fault| matches!(fault.kind, FaultKind::Reconnect { clients: 1.., .. });
         let clients = [
-            ("requests", scenario.requests.iter().position(|kind| kind.closed_loop.is_some())),
+            (
+                "requests",
+                scenario
+                    .requests
+                    .iter()
+                    .position(|kind| kind.closed_loop.is_some()),
+            ),
             ("faults", scenario.faults.iter().position(comes_back)),
         ];
         found.extend(clients.into_iter().filter_map(|(key, number)| {
@@ -303,7 +405,11 @@ pub fn read(
         }
         errors.append(&mut found);
         let Table { name, caller, .. } = table;
-        front.behind.push(FleetBehind { name, scenario, caller });
+        front.behind.push(FleetBehind {
+            name,
+            scenario,
+            caller,
+        });
     }
     errors
 }
@@ -318,9 +424,10 @@ pub fn fleet_key(behind: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
             for FleetBehind { name, scenario, .. } in behind {
                 let errors = scenario.validate().err().into_iter().flatten();
                 let path = join("fleet", name);
-                checker.errors.extend(
-                    errors.map(|error| ConfigError { key: join(&path, &error.key), ..error }),
-                );
+                checker.errors.extend(errors.map(|error| ConfigError {
+                    key: join(&path, &error.key),
+                    ..error
+                }));
             }
         }
     }
@@ -331,7 +438,15 @@ impl Scenario {
     /// that no other fleet has.
     #[must_use]
     pub fn to_run(&self, place: usize) -> Self {
-        let Self { duration_ns, warmup_ns, drain_ns, seed, network, engine, .. } = self;
+        let Self {
+            duration_ns,
+            warmup_ns,
+            drain_ns,
+            seed,
+            network,
+            engine,
+            ..
+        } = self;
         Self {
             duration_ns: *duration_ns,
             warmup_ns: *warmup_ns,
@@ -355,7 +470,11 @@ impl Scenario {
             Some(self.place_of(&group.conduct.calls.as_ref()?.fleet)? + 1)
         };
         let called = |fleet: &Self| {
-            fleet.groups_by_id().map(number).map(Option::unwrap_or_default).collect()
+            fleet
+                .groups_by_id()
+                .map(number)
+                .map(Option::unwrap_or_default)
+                .collect()
         };
         fleets.map(called).collect()
     }

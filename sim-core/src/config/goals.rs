@@ -35,7 +35,9 @@ const COMPARISONS: [&str; 4] = ["<=", ">=", "<", ">"];
 /// Parses `">= 0.99"`.
 fn parse_bound(text: &str) -> Option<(&'static str, f64)> {
     let text = text.trim();
-    let comparison = COMPARISONS.into_iter().find(|sign| text.starts_with(sign))?;
+    let comparison = COMPARISONS
+        .into_iter()
+        .find(|sign| text.starts_with(sign))?;
     let number = &text[comparison.len()..];
     let bound: f64 = number.trim().parse().ok()?;
     bound.is_finite().then_some((comparison, bound))
@@ -109,7 +111,12 @@ fn entries<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Vec<(String,
 
 /// One row for all metrics.
 fn list(unit: &'static str, range: &'static str, key: Key, keys: &mut Vec<Key>) {
-    keys.push(Key { path: join(key.path, "METRIC").leak(), unit, range, ..key });
+    keys.push(Key {
+        path: join(key.path, "METRIC").leak(),
+        unit,
+        range,
+        ..key
+    });
 }
 
 fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Written {
@@ -117,7 +124,11 @@ fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Written {
         return Written::Nothing;
     }
     let pairs = values.iter().map(pair);
-    Written::Table(pairs.map(|(key, value)| (format!("{key:?}"), Written::text(&value))).collect())
+    Written::Table(
+        pairs
+            .map(|(key, value)| (format!("{key:?}"), Written::text(&value)))
+            .collect(),
+    )
 }
 
 /// `[target]`.
@@ -146,7 +157,9 @@ impl Kind<Vec<Target>> for HalfWidths {
     }
 
     fn write(&self, targets: &mut Vec<Target>) -> Written {
-        write(targets, |target| (target.metric.clone(), target.half_width.to_string()))
+        write(targets, |target| {
+            (target.metric.clone(), target.half_width.to_string())
+        })
     }
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
@@ -161,11 +174,20 @@ impl Kind<Vec<Expectation>> for Bounds<'_> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Expectation>> {
         let mut expectations = Vec::new();
         for (name, item) in entries(reader, item) {
-            let Some((policy, metric)) = parts(reader, &item, &name, self.0) else { continue };
-            let Some(written) = text(reader, &item) else { continue };
+            let Some((policy, metric)) = parts(reader, &item, &name, self.0) else {
+                continue;
+            };
+            let Some(written) = text(reader, &item) else {
+                continue;
+            };
             if let Some((comparison, bound)) = parse_bound(&written) {
                 let (policy, metric) = (policy.map(str::to_owned), metric.to_owned());
-                expectations.push(Expectation { policy, metric, comparison, bound });
+                expectations.push(Expectation {
+                    policy,
+                    metric,
+                    comparison,
+                    bound,
+                });
             } else {
                 reader.refuse(&item, "is no bound").allowed =
                     Some("<, <=, > or >= and a number: \">= 0.99\"".into());
@@ -175,15 +197,37 @@ impl Kind<Vec<Expectation>> for Bounds<'_> {
     }
 
     fn write(&self, expectations: &mut Vec<Expectation>) -> Written {
-        write(expectations, |Expectation { policy, metric, comparison, bound }| {
-            (join(policy.as_deref().unwrap_or_default(), metric), format!("{comparison} {bound:?}"))
-        })
+        write(
+            expectations,
+            |Expectation {
+                 policy,
+                 metric,
+                 comparison,
+                 bound,
+             }| {
+                (
+                    join(policy.as_deref().unwrap_or_default(), metric),
+                    format!("{comparison} {bound:?}"),
+                )
+            },
+        )
     }
 
     fn check(&self, expectations: &mut Vec<Expectation>, checker: &mut Checker) {
-        for Expectation { policy, metric, bound, .. } in expectations {
+        for Expectation {
+            policy,
+            metric,
+            bound,
+            ..
+        } in expectations
+        {
             let key = join(policy.as_deref().unwrap_or_default(), metric);
-            checker.check(bound.is_finite(), &key, &[], "is out of range; allowed: a finite bound");
+            checker.check(
+                bound.is_finite(),
+                &key,
+                &[],
+                "is out of range; allowed: a finite bound",
+            );
         }
     }
 

@@ -70,6 +70,11 @@ impl GossipConfig {
             "each round needs a peer, and no peer twice; allowed: 1 to {} (the other nodes)",
             nodes.saturating_sub(1)
         );
-        checker.check((1..nodes).contains(&self.fanout), "fanout", &["nodes.count"], message);
+        checker.check(
+            (1..nodes).contains(&self.fanout),
+            "fanout",
+            &["nodes.count"],
+            message,
+        );
     }
 }

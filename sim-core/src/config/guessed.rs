@@ -27,13 +27,19 @@ impl fmt::Display for Guess {
 /// Leaves out what is settled: the key has another value, or one that is not from the file.
 pub fn settle(root: &mut Node) {
     let is_guess = |row: &Node| {
-        let (Some(key), Some(value)) = (row.get("key"), row.get("value")) else { return true };
-        let Value::Text(key) = &key.value else { return true };
+        let (Some(key), Some(value)) = (row.get("key"), row.get("value")) else {
+            return true;
+        };
+        let Value::Text(key) = &key.value else {
+            return true;
+        };
         root.at(key).is_some_and(|found| {
             found.place.text == Layer::File && found.value.to_string() == value.value.to_string()
         })
     };
-    let Some(Value::List(rows)) = root.get("guessed").map(|rows| &rows.value) else { return };
+    let Some(Value::List(rows)) = root.get("guessed").map(|rows| &rows.value) else {
+        return;
+    };
     let left = rows.iter().filter(|row| is_guess(row)).cloned().collect();
     root.entry_mut("guessed").expect("it is there").node.value = Value::List(left);
 }
@@ -43,7 +49,9 @@ impl Scenario {
     /// more traffic they carry, or how many of them are enough.
     pub fn guesses_of_load(&self) -> Vec<&Guess> {
         let is_of_load = |guess: &&Guess| {
-            ["servers.", "workload.arrivals"].iter().any(|part| guess.key.contains(part))
+            ["servers.", "workload.arrivals"]
+                .iter()
+                .any(|part| guess.key.contains(part))
         };
         let mut found: Vec<&Guess> = self.guessed.iter().filter(is_of_load).collect();
         found.dedup_by(|a, b| a.ask == b.ask);
@@ -69,10 +77,16 @@ mod tests {
         ];
         let text = file.to_owned() + &guesses.concat();
         let left = |text: &str, overrides: &[(&str, &str)]| {
-            let own = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string()));
+            let own = overrides
+                .iter()
+                .map(|(key, value)| (key.to_string(), value.to_string()));
             let scenario = Scenario::parse(text, &own.collect::<Vec<_>>(), &|_| Err(String::new()));
             let scenario = scenario.expect("valid");
-            scenario.guesses_of_load().iter().map(|guess| guess.key.clone()).collect::<Vec<_>>()
+            scenario
+                .guesses_of_load()
+                .iter()
+                .map(|guess| guess.key.clone())
+                .collect::<Vec<_>>()
         };
         let [capacity, service, rate] = [
             "servers.0.capacity",
@@ -80,11 +94,17 @@ mod tests {
             "workload.arrivals.poisson.rate",
         ];
         assert_eq!(left(&text, &[]), [capacity, service, rate]);
-        assert_eq!(left(&text.replace("\ncapacity = 16", "\ncapacity = 8"), &[]), [service, rate]);
+        assert_eq!(
+            left(&text.replace("\ncapacity = 16", "\ncapacity = 8"), &[]),
+            [service, rate]
+        );
         // Who says the same value knows it.
         assert_eq!(left(&text, &[(capacity, "16"), (rate, "900/s")]), [service]);
         assert_eq!(
-            left(&text, &[("servers.0.service", "{ constant = { mean = '9ms' } }")]),
+            left(
+                &text,
+                &[("servers.0.service", "{ constant = { mean = '9ms' } }")]
+            ),
             [capacity, rate]
         );
     }

@@ -254,7 +254,8 @@ impl HealthConfig {
     /// Whether so many requests take all connections.
     #[inline]
     pub fn has_no_connection(&self, requests: usize) -> bool {
-        self.max_connections.is_some_and(|most| requests >= most as usize)
+        self.max_connections
+            .is_some_and(|most| requests >= most as usize)
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -332,14 +333,25 @@ impl HealthChecks {
 impl OutlierEjection {
     /// Of the ejection after `times` others [ns].
     pub fn length_ns(&self, times: u32, stream: &mut Stream) -> Nanos {
-        let Self { base_time_ns, max_time_ns: max_ns, jitter, .. } = *self;
+        let Self {
+            base_time_ns,
+            max_time_ns: max_ns,
+            jitter,
+            ..
+        } = *self;
         let (factor, growth) = match self.growth {
             EjectionGrowth::Linear => (u64::from(times) + 1, 1.0),
             EjectionGrowth::Double => (1, 2.0),
             EjectionGrowth::None => (1, 1.0),
         };
         let base_ns = base_time_ns.saturating_mul(factor).min(max_ns);
-        Backoff { base_ns, max_ns, growth, jitter }.wait_ns(times, stream)
+        Backoff {
+            base_ns,
+            max_ns,
+            growth,
+            jitter,
+        }
+        .wait_ns(times, stream)
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -347,7 +359,12 @@ impl OutlierEjection {
             "is shorter than the first ejection; allowed: at least {} (base_time)",
             format_duration(self.base_time_ns)
         );
-        checker.check(self.max_time_ns >= self.base_time_ns, "max_time", &["base_time"], message);
+        checker.check(
+            self.max_time_ns >= self.base_time_ns,
+            "max_time",
+            &["base_time"],
+            message,
+        );
     }
 }
 
@@ -358,21 +375,45 @@ mod tests {
     /// Sources: Envoy `applySlowStartFactor`, HAProxy `server_recalc_eweight`.
     #[test]
     fn slow_starts_rise_as_in_envoy_and_haproxy() {
-        let envoy = SlowStart { window_ns: 60 * SECOND, ..SlowStart::default() };
-        let haproxy = SlowStart { steps: Some(16), floor: 1.0 / 16.0, ..envoy };
+        let envoy = SlowStart {
+            window_ns: 60 * SECOND,
+            ..SlowStart::default()
+        };
+        let haproxy = SlowStart {
+            steps: Some(16),
+            floor: 1.0 / 16.0,
+            ..envoy
+        };
         for (slow_start, at_s, expected) in [
             (envoy, 0, 0.1),
             (envoy, 30, 0.5),
-            (SlowStart { aggression: 2.0, ..envoy }, 15, 0.5),
+            (
+                SlowStart {
+                    aggression: 2.0,
+                    ..envoy
+                },
+                15,
+                0.5,
+            ),
             // Not the root of the floor.
-            (SlowStart { aggression: 2.0, ..envoy }, 0, 0.1),
+            (
+                SlowStart {
+                    aggression: 2.0,
+                    ..envoy
+                },
+                0,
+                0.1,
+            ),
             (haproxy, 0, 1.0 / 16.0),
             (haproxy, 3, 1.0 / 16.0),
             (haproxy, 30, 9.0 / 16.0),
             (haproxy, 59, 1.0),
         ] {
             let share = slow_start.share(at_s * SECOND);
-            assert!((share - expected).abs() < 1e-12, "{slow_start:?} after {at_s} s: {share}");
+            assert!(
+                (share - expected).abs() < 1e-12,
+                "{slow_start:?} after {at_s} s: {share}"
+            );
         }
     }
 }

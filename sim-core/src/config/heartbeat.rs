@@ -46,12 +46,21 @@ pub struct Heartbeats;
 
 impl Kind<HeartbeatConfig> for Heartbeats {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<HeartbeatConfig> {
-        let off = || HeartbeatConfig { is_on: false, ..HeartbeatConfig::default() };
-        Or("off", Table).read(reader, item).map(|table| table.unwrap_or_else(off))
+        let off = || HeartbeatConfig {
+            is_on: false,
+            ..HeartbeatConfig::default()
+        };
+        Or("off", Table)
+            .read(reader, item)
+            .map(|table| table.unwrap_or_else(off))
     }
 
     fn write(&self, config: &mut HeartbeatConfig) -> Written {
-        if config.is_on { Table.write(config) } else { Written::text("off") }
+        if config.is_on {
+            Table.write(config)
+        } else {
+            Written::text("off")
+        }
     }
 
     fn check(&self, config: &mut HeartbeatConfig, checker: &mut Checker) {
@@ -68,8 +77,14 @@ impl Kind<HeartbeatConfig> for Heartbeats {
 impl HeartbeatConfig {
     /// The moments at which servers tell their load to a policy that asks for it every `poll_ns` if there are no heartbeats.
     pub(super) fn or_polls(&self, poll_ns: Option<Nanos>) -> Self {
-        let polls = |interval_ns| Self { interval_ns, synchronised: true, ..self.clone() };
-        poll_ns.filter(|_| !self.is_on).map_or_else(|| self.clone(), polls)
+        let polls = |interval_ns| Self {
+            interval_ns,
+            synchronised: true,
+            ..self.clone()
+        };
+        poll_ns
+            .filter(|_| !self.is_on)
+            .map_or_else(|| self.clone(), polls)
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -93,6 +108,11 @@ impl HeartbeatConfig {
             "each heartbeat needs a node that hears it, and no node twice; \
              allowed: 1 to {nodes} (the nodes), or fanout = \"all\""
         );
-        checker.check((1..=nodes.max(1)).contains(&receivers), key, &["nodes.count"], message);
+        checker.check(
+            (1..=nodes.max(1)).contains(&receivers),
+            key,
+            &["nodes.count"],
+            message,
+        );
     }
 }

@@ -23,7 +23,10 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let (mut keys, mut place) = (Vec::new(), None);
     Scenario::default().keys(&mut Keys::List(&mut keys, ""));
     let placed = keys.into_iter().map(|key| {
-        place = ORDER.split_whitespace().position(|start| covers(start, key.path)).or(place);
+        place = ORDER
+            .split_whitespace()
+            .position(|start| covers(start, key.path))
+            .or(place);
         (place, key)
     });
     let mut placed: Vec<_> = placed.collect();
@@ -40,13 +43,19 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
 /// In TOML, a key below the header of a section belongs to that section. Says so of keys of the whole file.
 pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
     let mut misplaced = Vec::new();
-    for error in errors.iter_mut().filter(|error| error.problem == UNKNOWN_KEY) {
-        let Some((_, key)) = error.key.rsplit_once('.') else { continue };
+    for error in errors
+        .iter_mut()
+        .filter(|error| error.problem == UNKNOWN_KEY)
+    {
+        let Some((_, key)) = error.key.rsplit_once('.') else {
+            continue;
+        };
         if KEYS.iter().any(|known| known.path == key) {
             misplaced.push(key.to_owned());
             error.allowed = None;
-            error.fix =
-                Some(format!("move it above the first [section]: {key} is for the whole file"));
+            error.fix = Some(format!(
+                "move it above the first [section]: {key} is for the whole file"
+            ));
         }
     }
     // It is not missing.
@@ -69,7 +78,12 @@ mod tests {
         let firsts = KEYS.iter().filter_map(|key| key.path.split('.').next());
         let firsts = crate::base::text::unique(firsts);
         let of_health = keys_of::<crate::config::HealthConfig>();
-        assert!(firsts.windows(of_health.len()).any(|keys| keys == of_health), "{firsts:?}");
+        assert!(
+            firsts
+                .windows(of_health.len())
+                .any(|keys| keys == of_health),
+            "{firsts:?}"
+        );
         assert_eq!(firsts[0], "name");
     }
 }

@@ -15,7 +15,10 @@ impl Scenario {
     /// Slots x speed / mean service time, of the configured servers that get requests while all are healthy.
     pub fn capacity_per_s(&self) -> f64 {
         let first = self.servers.iter().map(|group| group.priority).min();
-        let first = self.servers.iter().filter(|group| Some(group.priority) == first);
+        let first = self
+            .servers
+            .iter()
+            .filter(|group| Some(group.priority) == first);
         calls::capacity_per_s(first.map(|group| (group, self.served_per_s(group))))
     }
 
@@ -34,8 +37,16 @@ impl Scenario {
             Arrivals::Poisson { rate: mean }
             | Arrivals::Constant { rate: mean }
             | Arrivals::Diurnal { mean, .. } => *mean *= factor,
-            Arrivals::Burst { rate: low, peak: high, .. }
-            | Arrivals::Ramp { from: low, to: high, .. } => {
+            Arrivals::Burst {
+                rate: low,
+                peak: high,
+                ..
+            }
+            | Arrivals::Ramp {
+                from: low,
+                to: high,
+                ..
+            } => {
                 *low *= factor;
                 *high *= factor;
             }
@@ -46,7 +57,10 @@ impl Scenario {
             }
             Arrivals::Nothing => {}
         }
-        let of_kinds = self.requests.iter_mut().flat_map(|kind| &mut kind.closed_loop);
+        let of_kinds = self
+            .requests
+            .iter_mut()
+            .flat_map(|kind| &mut kind.closed_loop);
         for closed_loop in of_kinds.chain(&mut self.workload.closed_loop) {
             closed_loop.clients = (f64::from(closed_loop.clients) * factor).round() as u32;
         }
@@ -74,7 +88,12 @@ impl Scenario {
         let changes = (factor - 1.0).abs() > f64::EPSILON;
         match workload.arrivals {
             Arrivals::Poisson { rate } if changes && workload.closed_loop.is_none() => {
-                workload.arrivals = Arrivals::Burst { rate, peak: factor * rate, at_ns, for_ns };
+                workload.arrivals = Arrivals::Burst {
+                    rate,
+                    peak: factor * rate,
+                    at_ns,
+                    for_ns,
+                };
             }
             _ => busier.scale_load(factor),
         }
@@ -88,13 +107,21 @@ impl Scenario {
         if let Some(tokens) = self.servers.first().and_then(|group| group.conduct.tokens) {
             return self.answer_ns(&tokens);
         }
-        self.slots() as f64 / self.servers.iter().map(|group| self.served_per_s(group)).sum::<f64>()
+        self.slots() as f64
+            / self
+                .servers
+                .iter()
+                .map(|group| self.served_per_s(group))
+                .sum::<f64>()
             * 1e9
     }
 
     /// Of all configured servers.
     pub fn slots(&self) -> u64 {
-        self.servers.iter().map(|g| u64::from(g.count) * u64::from(g.capacity)).sum()
+        self.servers
+            .iter()
+            .map(|g| u64::from(g.count) * u64::from(g.capacity))
+            .sum()
     }
 
     /// How many load balancers get each heartbeat.
@@ -116,16 +143,26 @@ impl Scenario {
         if self.workload.states_service() {
             return None;
         }
-        let NetworkConfig { node_server, server_node, .. } = &self.network;
-        let (usual, there, back) =
-            (group.service.sampler(), node_server.sampler(), server_node.sampler());
+        let NetworkConfig {
+            node_server,
+            server_node,
+            ..
+        } = &self.network;
+        let (usual, there, back) = (
+            group.service.sampler(),
+            node_server.sampler(),
+            server_node.sampler(),
+        );
         let kinds = work::kinds(self);
         let mut network = stream(0, 0, Purpose::NetworkOut, 0);
         let mut latencies = LatencyTable::default();
         for number in 0..UNQUEUED {
             // Multiples of the golden ratio: evenly spread, so that few are enough.
             let demand = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-            let service = kinds[work::drawn(&kinds, demand)].service.as_ref().unwrap_or(&usual);
+            let service = kinds[work::drawn(&kinds, demand)]
+                .service
+                .as_ref()
+                .unwrap_or(&usual);
             let service_ns = (service.sample_ns(demand) / group.speed) as Nanos;
             let network_ns = there.sample_ns(&mut network) + back.sample_ns(&mut network);
             latencies.record(network_ns.saturating_add(service_ns));
@@ -141,7 +178,9 @@ impl Scenario {
     /// How long it takes until every load balancer knows what a server announces, and nothing that was sent before is on
     /// its way; unless three heartbeats in a row are lost. `None`: nobody tells them.
     pub(super) fn known_after_ns(&self) -> Option<Nanos> {
-        let Self { heartbeat, health, .. } = self;
+        let Self {
+            heartbeat, health, ..
+        } = self;
         let told_ns = if heartbeat.is_on {
             3.0 * heartbeat.interval_ns as f64 * (1.0 + heartbeat.jitter)
         } else {
@@ -153,7 +192,12 @@ impl Scenario {
     /// How old a heartbeat is when the next one comes, if they take so long [ns]. `None` if no load balancer takes the server
     /// for failed meanwhile.
     pub fn too_old_ns(&self, delay: &DelayDistribution) -> Option<Nanos> {
-        let HeartbeatConfig { interval_ns, jitter, failure_timeout_ns, .. } = self.heartbeat;
+        let HeartbeatConfig {
+            interval_ns,
+            jitter,
+            failure_timeout_ns,
+            ..
+        } = self.heartbeat;
         let oldest_ns = interval_ns as f64 * (1.0 + jitter) + delay.mean_ns();
         let is_noticed = |policy| self.balancer(policy).has_reports && !self.reports.oracle;
         let is_late = (failure_timeout_ns as f64) < oldest_ns;
@@ -163,7 +207,9 @@ impl Scenario {
 
     /// What clients in a closed loop send if no request has to wait.
     fn closed_loop_per_s(&self) -> f64 {
-        let Some(closed_loop) = &self.workload.closed_loop else { return 0.0 };
+        let Some(closed_loop) = &self.workload.closed_loop else {
+            return 0.0;
+        };
         let service_ns = self.service_ns_mean();
         let turn_ns = closed_loop.think.mean_ns() + self.network.round_trip_ns() + service_ns;
         f64::from(closed_loop.clients) / turn_ns * 1e9
@@ -187,7 +233,9 @@ impl Scenario {
     /// Most requests that wait at all servers.
     pub fn room(&self) -> f64 {
         let room = |group: &ServerGroup| {
-            group.backlog.map_or(f64::INFINITY, |most| f64::from(group.count) * f64::from(most))
+            group.backlog.map_or(f64::INFINITY, |most| {
+                f64::from(group.count) * f64::from(most)
+            })
         };
         self.servers.iter().map(room).sum()
     }
@@ -220,7 +268,10 @@ impl Scenario {
 impl NetworkConfig {
     /// Mean delay of a request and its response, between zones if that takes longer [ns].
     pub fn round_trip_ns(&self) -> f64 {
-        let crossing_ns = self.between_zones.as_ref().map_or(0.0, DelayDistribution::mean_ns);
+        let crossing_ns = self
+            .between_zones
+            .as_ref()
+            .map_or(0.0, DelayDistribution::mean_ns);
         let slower = |link: &DelayDistribution| link.mean_ns().max(crossing_ns);
         slower(&self.node_server) + slower(&self.server_node)
     }
@@ -228,10 +279,22 @@ impl NetworkConfig {
 
 /// The smallest one-way delay: the longest tick that lets servers and load balancers run independently.
 pub(super) fn lookahead_ns(network: &NetworkConfig, nodes_talk: bool) -> Nanos {
-    let NetworkConfig { node_server, server_node, node_node, between_zones, .. } = network;
-    let crossed = between_zones.as_ref().map_or(Nanos::MAX, DelayDistribution::min_ns);
+    let NetworkConfig {
+        node_server,
+        server_node,
+        node_node,
+        between_zones,
+        ..
+    } = network;
+    let crossed = between_zones
+        .as_ref()
+        .map_or(Nanos::MAX, DelayDistribution::min_ns);
     let served = node_server.min_ns().min(server_node.min_ns()).min(crossed);
-    if nodes_talk { served.min(node_node.min_ns()) } else { served }
+    if nodes_talk {
+        served.min(node_node.min_ns())
+    } else {
+        served
+    }
 }
 
 #[cfg(test)]
@@ -262,20 +325,31 @@ mod tests {
         scenario.scale_load(1.2);
         for policy in 0..2 {
             let closed_loop = &scenario.under(policy).workload.closed_loop;
-            assert_eq!(closed_loop.as_ref().map(|it| it.clients), Some(24), "{policy}");
+            assert_eq!(
+                closed_loop.as_ref().map(|it| it.clients),
+                Some(24),
+                "{policy}"
+            );
         }
     }
 
     #[test]
     fn latencies_without_queue_are_service_and_network() {
         let service = ServiceDistribution::Exponential { mean_ns: 10e6 };
-        let group = ServerGroup { speed: 2.0, service, ..ServerGroup::default() };
+        let group = ServerGroup {
+            speed: 2.0,
+            service,
+            ..ServerGroup::default()
+        };
         let latencies = Scenario::default().unqueued(&group).expect("no trace");
         // Two delays of 0.5 ms, and a service time of 5 ms on the mean.
         for q in [0.5, 0.99] {
             let expected_ms = 1.0 - 5.0 * libm::log(1.0 - q);
             let found_ms = latencies.quantile_ns(q).expect("some") as f64 / 1e6;
-            assert!((found_ms / expected_ms - 1.0).abs() < 0.01, "{q}: {found_ms}");
+            assert!(
+                (found_ms / expected_ms - 1.0).abs() < 0.01,
+                "{q}: {found_ms}"
+            );
         }
     }
 }

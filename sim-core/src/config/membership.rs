@@ -58,9 +58,18 @@ impl MembershipConfig {
 
 /// Nodes by id: `"0..3"` (3 excluded).
 fn read_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Range<u32>> {
-    let ids = if let Value::Text(text) = &item.node.value { parse_ids(text) } else { None };
+    let ids = if let Value::Text(text) = &item.node.value {
+        parse_ids(text)
+    } else {
+        None
+    };
     if ids.is_none() {
-        refuse_ids(reader, item, "nodes", "ids from the first to before the last, \"0..3\"");
+        refuse_ids(
+            reader,
+            item,
+            "nodes",
+            "ids from the first to before the last, \"0..3\"",
+        );
     }
     ids
 }

@@ -49,7 +49,11 @@ impl Rules {
     /// enough members to confirm it.
     pub fn confirmations(&self, members: u32) -> u32 {
         let wanted = SUSPICION_MULT.saturating_sub(2);
-        if members.saturating_sub(2) < wanted { 0 } else { wanted }
+        if members.saturating_sub(2) < wanted {
+            0
+        } else {
+            wanted
+        }
     }
 
     /// Length of a suspicion with `confirmed` confirmations [quanta]:

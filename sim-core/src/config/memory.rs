@@ -24,7 +24,11 @@ settings! {
 impl ServerGroup {
     /// What a request takes longer on the mean that finds nothing in the memory [ns].
     fn miss_ns(&self) -> f64 {
-        let miss = self.conduct.memory.as_ref().and_then(|memory| memory.miss.as_ref());
+        let miss = self
+            .conduct
+            .memory
+            .as_ref()
+            .and_then(|memory| memory.miss.as_ref());
         miss.map_or(0.0, ServiceDistribution::mean_ns)
     }
 
@@ -55,27 +59,43 @@ impl Scenario {
     pub fn keys_remembered(&self) -> f64 {
         let copies = f64::from(self.server_count()) * self.key_count();
         let asked = self.arrivals_per_s() * seconds(self.duration_ns);
-        if self.has_memory() { self.remembered().min(copies).min(asked) } else { 0.0 }
+        if self.has_memory() {
+            self.remembered().min(copies).min(asked)
+        } else {
+            0.0
+        }
     }
 
     /// The same if there were enough of them.
     fn remembered(&self) -> f64 {
         let size = |group: &ServerGroup| {
-            let size = group.conduct.memory.as_ref().map_or(0, |memory| memory.size);
+            let size = group
+                .conduct
+                .memory
+                .as_ref()
+                .map_or(0, |memory| memory.size);
             f64::from(group.count) * size as f64
         };
         let size: f64 = self.servers.iter().map(size).sum();
-        size / self.workload.keys.as_ref().map_or(1.0, |keys| keys.size_mean().max(1e-9))
+        size / self
+            .workload
+            .keys
+            .as_ref()
+            .map_or(1.0, |keys| keys.size_mean().max(1e-9))
     }
 
     /// How many different keys requests have; without keys, how many sessions there are.
     fn key_count(&self) -> f64 {
         let keys = self.workload.keys.as_ref();
-        keys.map_or_else(|| self.session_count(), |keys| keys.popularity.count() as f64)
+        keys.map_or_else(
+            || self.session_count(),
+            |keys| keys.popularity.count() as f64,
+        )
     }
 
     pub fn has_memory(&self) -> bool {
-        self.all_groups().any(|group| group.conduct.memory.is_some())
+        self.all_groups()
+            .any(|group| group.conduct.memory.is_some())
     }
 
     /// Share of what requests need that they do not find if any server gets any of them.
@@ -85,7 +105,11 @@ impl Scenario {
 
     /// Share of the requests whose key is in a memory of this size.
     pub(super) fn held_share(&self, size: u64) -> f64 {
-        let each = self.workload.keys.as_ref().map_or(1.0, |keys| keys.size_mean().max(1e-9));
+        let each = self
+            .workload
+            .keys
+            .as_ref()
+            .map_or(1.0, |keys| keys.size_mean().max(1e-9));
         self.found_share(size as f64 / each)
     }
 
@@ -93,7 +117,10 @@ impl Scenario {
     fn found_share(&self, remembered: f64) -> f64 {
         let Some(keys) = &self.workload.keys else {
             // The first request of a session finds nothing.
-            let first = self.workload.sessions.and_then(|sessions| sessions.requests);
+            let first = self
+                .workload
+                .sessions
+                .and_then(|sessions| sessions.requests);
             let again = 1.0 - first.map_or(0.0, f64::recip);
             return again * (remembered / self.session_count().max(1.0)).min(1.0);
         };
@@ -111,7 +138,9 @@ impl Scenario {
 
     /// How long a server takes to read or fetch all that a request needs [ns].
     pub fn reading_ns(&self) -> f64 {
-        let Some(group) = self.servers.first() else { return 0.0 };
+        let Some(group) = self.servers.first() else {
+            return 0.0;
+        };
         group.conduct.tokens.map_or(group.miss_ns(), |tokens| {
             self.workload.needed().iter().sum::<f64>() / tokens.prefill_per_s * 1e9
         })
@@ -119,7 +148,10 @@ impl Scenario {
 
     /// How many requests can be read or fetched at once.
     pub fn readers(&self) -> f64 {
-        let reads_one = self.servers.iter().any(|group| group.conduct.tokens.is_some());
+        let reads_one = self
+            .servers
+            .iter()
+            .any(|group| group.conduct.tokens.is_some());
         match self.prefill_servers {
             0 if reads_one => self.configured_count().into(),
             0 => self.slots() as f64,
@@ -137,10 +169,14 @@ impl Scenario {
         let has_keys = self.workload.has_keys() || self.workload.tokens.is_some();
         checker.check(has_keys, "servers", &["workload"], message);
         let message = "are too many for servers that remember them; allowed: up to 2^32";
-        let fine = keys.as_ref().is_none_or(|keys| keys.popularity.count() <= 1 << 32);
+        let fine = keys
+            .as_ref()
+            .is_none_or(|keys| keys.popularity.count() <= 1 << 32);
         checker.check(fine, "workload.keys", &[], message);
         for (number, group) in self.servers.iter().enumerate() {
-            let Some(memory) = &group.conduct.memory else { continue };
+            let Some(memory) = &group.conduct.memory else {
+                continue;
+            };
             let message = "is missing: how much longer does a request take that finds nothing? \
                            help: write miss.constant.mean = \"50ms\"";
             let fine = memory.miss.is_some() || group.conduct.tokens.is_some();

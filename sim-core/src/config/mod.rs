@@ -3,40 +3,40 @@
 //! [`Scenario::parse`] reads a scenario file. It returns a possible scenario with all defaults, or **all** errors of
 //! the file, each with its place in the text. Code that builds a scenario itself calls [`Scenario::validate`].
 
-mod scenario; // READ FIRST: the scenario, and how it is read
-mod load; // capacity and load
-mod models; // which request loop and which model of a server it needs
-mod fleet; // network, load balancers, servers, engine
-mod conduct; // how servers serve
-mod calls; // what they need of a fleet behind
-mod fleets; // fleets behind fleets
-mod memory; // what servers remember
-mod tokens; // servers of a language model
 mod autoscale; // how many servers there are
-mod workload; // arrivals and clients
-mod requests; // their kinds
-mod sessions; // clients that ask again
-mod heartbeat;
-mod membership; // of load balancers
-mod gossip;
-mod health; // which servers are available
-mod subset; // which servers a load balancer uses
-mod zones; // where servers and load balancers are
-mod systems; // real systems as a whole
-mod faults;
-mod targets; // what a fault hits
-mod fault_checks;
+mod calls; // what they need of a fleet behind
 mod chaos; // random faults
-mod goals; // confidence intervals and bounds of metrics
+mod conduct; // how servers serve
 mod drill; // accidents of `lbsim drill`
+mod fault_checks;
+mod faults;
+mod fleet; // network, load balancers, servers, engine
+mod fleets; // fleets behind fleets
+mod goals; // confidence intervals and bounds of metrics
+mod gossip;
 mod guessed; // values that nobody has stated
-pub mod keys; // every key there is
+mod health; // which servers are available
+mod heartbeat;
+pub mod keys;
+mod load; // capacity and load
+mod membership; // of load balancers
+mod memory; // what servers remember
+mod models; // which request loop and which model of a server it needs
+mod requests; // their kinds
+mod scenario; // READ FIRST: the scenario, and how it is read
+mod sessions; // clients that ask again
+mod subset; // which servers a load balancer uses
+mod systems; // real systems as a whole
+mod targets; // what a fault hits
+mod tokens; // servers of a language model
+mod workload; // arrivals and clients
+mod zones; // where servers and load balancers are // every key there is
 
-pub mod setup; // everything about a run that never changes
-pub mod membership_rules; // times of membership in quanta
 pub mod fault_schedule; // when faults change what
 mod fault_words; // what faults do, in words
-mod otherwise; // accidents that happen in two ways
+pub mod membership_rules; // times of membership in quanta
+mod otherwise;
+pub mod setup; // everything about a run that never changes // accidents that happen in two ways
 
 pub use crate::document::error::{ConfigError, Origin, sort_by_place};
 pub use crate::model::arrivals::Arrivals;

@@ -7,7 +7,9 @@ impl Scenario {
     /// Whether load balancers need the general request loop under a policy. In the simple one every request ends with its
     /// first response, and load balancers use only the result of that response.
     pub fn needs_general_loop(&self, policy: &PolicyConfig) -> bool {
-        let Self { workload, health, .. } = self;
+        let Self {
+            workload, health, ..
+        } = self;
         let needs = policy.needs();
         workload.attempts.retries.max > 0
             || workload.attempts.deadline_ns().is_some()
@@ -36,7 +38,9 @@ impl Scenario {
     /// The same for servers that no fault hits.
     pub fn all_need_events(&self, policy: &PolicyConfig) -> bool {
         let Self { workload, .. } = self;
-        self.servers.iter().any(|g| g.autoscale.is_some() || g.conduct != Conduct::default())
+        self.servers
+            .iter()
+            .any(|g| g.autoscale.is_some() || g.conduct != Conduct::default())
             || policy.needs().messages()
             || workload.attempts.can_cancel()
     }
@@ -52,6 +56,10 @@ impl Scenario {
     /// Whether there are such faults, or may be by chance.
     fn has_faults(&self, is_such: fn(&FaultKind) -> bool) -> bool {
         let random = self.chaos.iter().flat_map(|chaos| &chaos.kinds);
-        self.faults.iter().map(|fault| &fault.kind).chain(random).any(is_such)
+        self.faults
+            .iter()
+            .map(|fault| &fault.kind)
+            .chain(random)
+            .any(is_such)
     }
 }

@@ -9,7 +9,12 @@ impl Scenario {
     pub fn otherwise(&self) -> Vec<(&'static str, Self)> {
         let mut vanishing = self.clone();
         for fault in &mut vanishing.faults {
-            if let FaultKind::Crash { silent: false, vanish, .. } = &mut fault.kind {
+            if let FaultKind::Crash {
+                silent: false,
+                vanish,
+                ..
+            } = &mut fault.kind
+            {
                 *vanish = true;
             }
         }
@@ -23,12 +28,19 @@ impl Scenario {
         }
         let stops = self.faults.iter().any(|fault| {
             use FaultKind::{Remove, Restart};
-            matches!(fault.kind, Restart { grace_ns: None, .. } | Remove { grace_ns: None, .. })
+            matches!(
+                fault.kind,
+                Restart { grace_ns: None, .. } | Remove { grace_ns: None, .. }
+            )
         });
         let dies = vanishing.faults != self.faults;
         let vanish = "if the machines vanish, not only the processes (vanish = true)";
         let drain = "if somebody drains the servers first (discovery.delay = \"1s\")";
         let found = [(dies, vanish, vanishing), (stops && untold, drain, told)];
-        found.into_iter().filter(|found| found.0).map(|(_, what, other)| (what, other)).collect()
+        found
+            .into_iter()
+            .filter(|found| found.0)
+            .map(|(_, what, other)| (what, other))
+            .collect()
     }
 }

@@ -48,13 +48,20 @@ pub(super) fn request_kinds(kinds: &mut Vec<RequestKind>, keys: &mut Keys<'_, '_
 
 /// With the usual requests at the end; none if all are usual.
 fn names(kinds: &[RequestKind]) -> impl Iterator<Item = &str> {
-    kinds.iter().map(|kind| &*kind.name).chain((!kinds.is_empty()).then_some(USUAL))
+    kinds
+        .iter()
+        .map(|kind| &*kind.name)
+        .chain((!kinds.is_empty()).then_some(USUAL))
 }
 
 /// Mean service time of what arrives, if usual requests take so long [ns].
 pub(super) fn mean_ns(kinds: &[RequestKind], usual_ns: f64) -> f64 {
     let more_ns = |kind: &RequestKind| {
-        kind.share() * kind.service.as_ref().map_or(0.0, |own| own.mean_ns() - usual_ns)
+        kind.share()
+            * kind
+                .service
+                .as_ref()
+                .map_or(0.0, |own| own.mean_ns() - usual_ns)
     };
     kinds.iter().map(more_ns).fold(usual_ns, |sum, ns| sum + ns)
 }
@@ -85,7 +92,10 @@ impl Scenario {
             let key = format!("requests.{number}");
             let is_taken = self.kind_names().filter(|name| *name == kind.name).count() > 1
                 || kind.name == FRONT
-                || self.policies.iter().any(|policy| policy.name() == kind.name);
+                || self
+                    .policies
+                    .iter()
+                    .any(|policy| policy.name() == kind.name);
             let message = "cannot stand before a metric; allowed: 1 to 100 letters, digits, `-` and `_`, \
                            other than `usual`, `front` and the names of other kinds and of policies";
             let fine = is_name(&kind.name) && !kind.name.contains('.') && !is_taken;
@@ -98,11 +108,18 @@ impl Scenario {
                 (kind.tokens.is_some() && kind.service.is_none(), message)
             } else {
                 let message = "no server counts tokens; help: write service.exponential.mean = \"1s\", and neither `tokens` nor `priority`";
-                (kind.service.is_some() && kind.tokens.is_none() && kind.priority == 0, message)
+                (
+                    kind.service.is_some() && kind.tokens.is_none() && kind.priority == 0,
+                    message,
+                )
             };
             checker.check(fine, &key, &["workload"], message);
         }
-        let shares: u64 = self.requests.iter().map(|kind| u64::from(kind.share_ppm)).sum();
+        let shares: u64 = self
+            .requests
+            .iter()
+            .map(|kind| u64::from(kind.share_ppm))
+            .sum();
         let message = "their shares are more than all requests; allowed: 1 together";
         checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
         let message =
@@ -111,6 +128,11 @@ impl Scenario {
         checker.check(fine, "requests", &[], message);
         let message = "`handshake`, and [[requests]] with a `service`, are not possible yet where servers have a memory; \
                        help: take them out, or `memory`";
-        checker.check(!self.nodes_state_work() || !self.has_memory(), "servers", &[], message);
+        checker.check(
+            !self.nodes_state_work() || !self.has_memory(),
+            "servers",
+            &[],
+            message,
+        );
     }
 }

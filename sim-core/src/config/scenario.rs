@@ -116,7 +116,11 @@ impl Kind<bool> for IsAuto {
     }
 
     fn write(&self, is_auto: &mut bool) -> Written {
-        if *is_auto { Written::text("auto") } else { Written::Nothing }
+        if *is_auto {
+            Written::text("auto")
+        } else {
+            Written::Nothing
+        }
     }
 
     fn list(&self, _: Key, _: &mut Vec<Key>) {}
@@ -128,7 +132,9 @@ fn policy_keys(chosen: &mut Vec<PolicyConfig>, keys: &mut Keys<'_, '_, '_>) {
     match keys {
         Keys::Read(reader, section) => *chosen = policies(reader, section, chosen),
         Keys::Write(pairs) => {
-            let tables = chosen.iter().map(|p| (p.name().to_owned(), Written::Table(p.written())));
+            let tables = chosen
+                .iter()
+                .map(|p| (p.name().to_owned(), Written::Table(p.written())));
             pairs.push(("policy".to_owned(), Written::Table(tables.collect())));
         }
         Keys::Check(_) => {}
@@ -175,14 +181,25 @@ impl Source<'_> {
         overlays: &[Overlay<'_>],
     ) -> Result<Scenario, Vec<ConfigError>> {
         let mut errors: Vec<_> = one_word_for_policy(&mut root).into_iter().collect();
-        errors.extend(overlays.iter().filter_map(|one| set(&mut root, *one, Origin::Overlay)));
+        errors.extend(
+            overlays
+                .iter()
+                .filter_map(|one| set(&mut root, *one, Origin::Overlay)),
+        );
         for (number, (key, value)) in self.overrides.iter().enumerate() {
             errors.extend(apply(&mut root, number, key, value));
         }
         settle(&mut root);
-        let overrides: Vec<String> =
-            self.overrides.iter().map(|(key, value)| written(key, value)).collect();
-        let texts = Texts { file: self.text, overlay: overlay_text, overrides: &overrides };
+        let overrides: Vec<String> = self
+            .overrides
+            .iter()
+            .map(|(key, value)| written(key, value))
+            .collect();
+        let texts = Texts {
+            file: self.text,
+            overlay: overlay_text,
+            overrides: &overrides,
+        };
         let mut reader = SettingsReader::new(Some(self.read), texts);
         reader.metrics = self.metrics;
         reader.of_balancers = &systems::OF_BALANCERS;
@@ -206,7 +223,9 @@ impl Source<'_> {
 
 /// `system` is another word for `policy`.
 pub(super) fn one_word_for_policy(root: &mut Node) -> Option<ConfigError> {
-    let Value::Table(entries) = &mut root.value else { return None };
+    let Value::Table(entries) = &mut root.value else {
+        return None;
+    };
     let is_there = entries.iter().any(|entry| entry.key == "policy");
     let system = entries.iter_mut().find(|entry| entry.key == SYSTEM)?;
     if is_there {
@@ -214,7 +233,13 @@ pub(super) fn one_word_for_policy(root: &mut Node) -> Option<ConfigError> {
         let problem = "says what is compared, and so does `policy`";
         let fix = "write all of them below `policy`: a list of names, or a section [policy.NAME] for each";
         entries.retain(|entry| entry.key != SYSTEM);
-        return Some(ConfigError { span, ..ConfigError::new(SYSTEM, problem) }.fix(fix));
+        return Some(
+            ConfigError {
+                span,
+                ..ConfigError::new(SYSTEM, problem)
+            }
+            .fix(fix),
+        );
     }
     "policy".clone_into(&mut system.key);
     None
@@ -240,7 +265,15 @@ impl Scenario {
         overrides: &[(String, String)],
         read: &ReadFile<'_>,
     ) -> Result<Self, Vec<ConfigError>> {
-        Source { text, overrides, read, metrics: None, check: None, custom: &[] }.parse()
+        Source {
+            text,
+            overrides,
+            read,
+            metrics: None,
+            check: None,
+            custom: &[],
+        }
+        .parse()
     }
 
     /// Everything that is wrong with a scenario that `reader` has read.
@@ -259,15 +292,22 @@ impl Scenario {
     ) -> Self {
         let mut section = Section::root(root);
         let policies = custom.iter().cloned().map(PolicyConfig::Custom).collect();
-        let mut scenario = Self { policies, ..Self::default() };
+        let mut scenario = Self {
+            policies,
+            ..Self::default()
+        };
         scenario.keys(&mut Keys::Read(reader, &mut section));
         section.close(reader);
         spell_out_surges(&mut scenario);
         let nodes = scenario.nodes.count;
-        scenario.membership = scenario.membership.map(|membership| membership.among(nodes));
+        scenario.membership = scenario
+            .membership
+            .map(|membership| membership.among(nodes));
         let lookahead_ns = lookahead_ns(&scenario.network, scenario.nodes_talk());
         let heartbeat_ns = scenario.heartbeat.interval_ns;
-        scenario.engine.complete([lookahead_ns, scenario.duration_ns, heartbeat_ns]);
+        scenario
+            .engine
+            .complete([lookahead_ns, scenario.duration_ns, heartbeat_ns]);
         scenario
     }
 
@@ -293,7 +333,9 @@ impl Scenario {
                 }
                 Written::List(elements) => {
                     for element in elements {
-                        let Written::Table(pairs) = element else { continue };
+                        let Written::Table(pairs) = element else {
+                            continue;
+                        };
                         tables.extend([format!("\n[[{path}{key}]]\n"), lines(&pairs)]);
                     }
                 }
@@ -319,7 +361,11 @@ impl Scenario {
     /// All errors at once, without places.
     pub fn validate(&self) -> Result<(), Vec<ConfigError>> {
         let errors = self.impossible(Vec::new());
-        if errors.is_empty() { Ok(()) } else { Err(errors) }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(errors)
+        }
     }
 
     /// Errors, except those that depend on the keys in `invalid`.
@@ -331,7 +377,10 @@ impl Scenario {
             rate_max: 1e9 * f64::from(self.nodes.count),
             nodes: self.nodes.count,
             servers: self.servers.iter().map(count).sum(),
-            servers_ever: self.all_groups().map(|g| count(g) + u64::from(g.spare())).sum(),
+            servers_ever: self
+                .all_groups()
+                .map(|g| count(g) + u64::from(g.spare()))
+                .sum(),
         };
         let mut checker = Checker::new(invalid, limits);
         let groups = self.all_groups().filter_map(|group| group.name.as_deref());
@@ -354,7 +403,12 @@ impl Scenario {
             "nothing would be measured: it must be below the duration; allowed: 0s to below {}",
             format_duration(self.duration_ns)
         );
-        checker.check(self.warmup_ns < self.duration_ns, "warmup", &["duration"], message);
+        checker.check(
+            self.warmup_ns < self.duration_ns,
+            "warmup",
+            &["duration"],
+            message,
+        );
         let window = self.window();
         let message = format_args!(
             "nothing would be measured: warm-up and duration are rounded up to the control interval \
@@ -376,7 +430,8 @@ impl Scenario {
         checker.check(fine, "replications_max", &["replications"], message);
         let longest_ns = self.duration_ns.saturating_add(self.drain_ns);
         let lookahead_ns = lookahead_ns(&self.network, self.nodes_talk());
-        self.engine.check(checker, [lookahead_ns, self.duration_ns, longest_ns]);
+        self.engine
+            .check(checker, [lookahead_ns, self.duration_ns, longest_ns]);
         self.check_fleet(checker);
         self.check_policies(checker);
         self.check_sessions(checker);
@@ -403,7 +458,12 @@ impl Scenario {
                  help: a fault must know which group is meant: give each its own name",
                 twin.unwrap_or_default()
             );
-            checker.check(twin.is_none(), &format!("servers.{index}.name"), &[], message);
+            checker.check(
+                twin.is_none(),
+                &format!("servers.{index}.name"),
+                &[],
+                message,
+            );
         }
         let message =
             "is nobody: without heartbeats no server makes itself known; help: take it out";
@@ -420,7 +480,12 @@ impl Scenario {
             "every node has a view of every server: {states} states; \
              allowed: nodes x servers at most 1000000000"
         );
-        checker.check(states <= 1_000_000_000, "nodes.count", &SERVER_COUNTS, message);
+        checker.check(
+            states <= 1_000_000_000,
+            "nodes.count",
+            &SERVER_COUNTS,
+            message,
+        );
     }
 
     fn check_policies(&self, checker: &mut Checker) {

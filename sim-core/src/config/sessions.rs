@@ -72,27 +72,58 @@ settings! {
 impl Scenario {
     /// Sessions that are open at any time.
     pub fn session_count(&self) -> f64 {
-        let WorkloadConfig { sessions, closed_loop, .. } = &self.workload;
+        let WorkloadConfig {
+            sessions,
+            closed_loop,
+            ..
+        } = &self.workload;
         let clients = closed_loop.as_ref().map(|closed_loop| closed_loop.clients);
-        sessions
-            .map_or(0.0, |sessions| sessions.count.into_iter().chain(clients).map(f64::from).sum())
+        sessions.map_or(0.0, |sessions| {
+            sessions
+                .count
+                .into_iter()
+                .chain(clients)
+                .map(f64::from)
+                .sum()
+        })
     }
 
     /// Those that have sent so many requests.
     pub fn sessions_of(&self, requests: u64) -> f64 {
-        let mean = self.workload.sessions.and_then(|sessions| sessions.requests);
+        let mean = self
+            .workload
+            .sessions
+            .and_then(|sessions| sessions.requests);
         self.session_count() + mean.map_or(0.0, |mean| requests as f64 / mean)
     }
 
     pub(super) fn check_sessions(&self, checker: &mut Checker) {
-        let WorkloadConfig { sessions, arrivals, .. } = &self.workload;
-        if let Some(SessionsConfig { count, keep_key, history, requests }) = sessions {
+        let WorkloadConfig {
+            sessions, arrivals, ..
+        } = &self.workload;
+        if let Some(SessionsConfig {
+            count,
+            keep_key,
+            history,
+            requests,
+        }) = sessions
+        {
             let is_open = *arrivals != Arrivals::Nothing;
             let message = "is missing: how many sessions are open at any time? \
                            help: write sessions = { count = 10000 }";
-            checker.check(count.is_some() || !is_open, "workload.sessions.count", &[], message);
+            checker.check(
+                count.is_some() || !is_open,
+                "workload.sessions.count",
+                &[],
+                message,
+            );
             let message = "each client of closed_loop is a session; help: leave it out";
-            checker.check(count.is_none() || is_open, "workload.sessions.count", &[], message);
+            checker.check(
+                count.is_none() || is_open,
+                "workload.sessions.count",
+                &[],
+                message,
+            );
             let message = "is of questions and answers, and nobody says how long they are; \
                            help: add tokens = { prompt = 500, output = 200 } to [workload], or leave it out";
             let fine = !history || self.workload.tokens.is_some();
@@ -100,7 +131,12 @@ impl Scenario {
             let message =
                 "adds what was said to prompts, and those of the trace have it; help: leave it out";
             let fine = !history || !states_tokens(arrivals);
-            checker.check(fine, "workload.sessions.history", &["workload.arrivals"], message);
+            checker.check(
+                fine,
+                "workload.sessions.history",
+                &["workload.arrivals"],
+                message,
+            );
             let message = "is missing: conversations that never end outgrow any memory; \
                            help: write requests = 5, the mean number of questions";
             let fine = !history || requests.is_some();
@@ -108,7 +144,12 @@ impl Scenario {
             let message = "requests have no keys that a session could keep; \
                            help: add keys.uniform = { count = 10000 } to [workload]";
             let has_keys = !keep_key || self.workload.asks_for_keys();
-            checker.check(has_keys, "workload.sessions.keep_key", &["workload"], message);
+            checker.check(
+                has_keys,
+                "workload.sessions.keep_key",
+                &["workload"],
+                message,
+            );
         }
         let has_sessions = sessions.is_some();
         let message = "hashes sessions, and there are none; \
@@ -117,6 +158,11 @@ impl Scenario {
         checker.check(fine, "workload.hash_on", &[], message);
         let message = "keeps sessions at their server, and there are none; \
                        help: add sessions = { count = 10000 } to [workload]";
-        checker.check(self.sticky.is_none() || has_sessions, "sticky", &["workload"], message);
+        checker.check(
+            self.sticky.is_none() || has_sessions,
+            "sticky",
+            &["workload"],
+            message,
+        );
     }
 }

@@ -35,13 +35,23 @@ pub static FOR_ALL: LazyLock<Vec<String>> = LazyLock::new(|| {
     let mut of_clients = keys_of::<WorkloadConfig>();
     of_clients.retain(|key| !keys_of::<Attempts>().contains(key));
     let of_clients = of_clients.into_iter().map(|key| format!("workload.{key}"));
-    let others = keys_of::<Scenario>().into_iter().filter(|key| !OF_BALANCERS.contains(key));
-    others.filter(|key| *key != "policy").map(str::to_owned).chain(of_clients).collect()
+    let others = keys_of::<Scenario>()
+        .into_iter()
+        .filter(|key| !OF_BALANCERS.contains(key));
+    others
+        .filter(|key| *key != "policy")
+        .map(str::to_owned)
+        .chain(of_clients)
+        .collect()
 });
 
 /// Keys that real systems do not read: reports of servers, of which they get none, and what is about policies.
 static NOT_OF_SYSTEMS: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    [keys_of::<Reports>(), vec!["heartbeat", "gossip", "policy", "expect", "objective"]].concat()
+    [
+        keys_of::<Reports>(),
+        vec!["heartbeat", "gossip", "policy", "expect", "objective"],
+    ]
+    .concat()
 });
 
 impl Scenario {
@@ -65,18 +75,40 @@ impl Scenario {
         let Some(system) = self.systems.get(self.policies[policy].name()) else {
             return Cow::Borrowed(self);
         };
-        let Balancer { health, attempts, zones, has_reports } = system.clone();
-        let heartbeat = HeartbeatConfig { is_on: has_reports, ..self.heartbeat.clone() };
-        let workload = WorkloadConfig { attempts, ..self.workload.clone() };
+        let Balancer {
+            health,
+            attempts,
+            zones,
+            has_reports,
+        } = system.clone();
+        let heartbeat = HeartbeatConfig {
+            is_on: has_reports,
+            ..self.heartbeat.clone()
+        };
+        let workload = WorkloadConfig {
+            attempts,
+            ..self.workload.clone()
+        };
         let (reports, gossip) = (Reports::default(), None);
-        Cow::Owned(Self { workload, heartbeat, gossip, zones, health, reports, ..self.clone() })
+        Cow::Owned(Self {
+            workload,
+            heartbeat,
+            gossip,
+            zones,
+            health,
+            reports,
+            ..self.clone()
+        })
     }
 
     /// The scenario with one of its policies.
     #[must_use]
     pub fn alone(&self, policy: usize) -> Self {
         let policy = self.policies[policy].clone();
-        let mut alone = Self { expect: Vec::new(), ..self.clone() };
+        let mut alone = Self {
+            expect: Vec::new(),
+            ..self.clone()
+        };
         alone.systems.retain(|name, _| *name == policy.name());
         alone.policies = vec![policy];
         alone
@@ -87,13 +119,22 @@ impl Scenario {
     pub fn nameless(&self, policy: usize) -> Self {
         let policies = vec![self.policies[policy].plain().clone()];
         let (systems, expect) = (BTreeMap::new(), Vec::new());
-        Self { policies, systems, expect, ..self.under(policy).into_owned() }
+        Self {
+            policies,
+            systems,
+            expect,
+            ..self.under(policy).into_owned()
+        }
     }
 
     /// Policies that `other` has too become as they are there.
     pub fn adopt(&mut self, other: Self) {
         for given in other.policies {
-            if let Some(own) = self.policies.iter_mut().find(|own| own.name() == given.name()) {
+            if let Some(own) = self
+                .policies
+                .iter_mut()
+                .find(|own| own.name() == given.name())
+            {
                 *own = given;
             }
         }
@@ -119,14 +160,18 @@ pub fn errors(
 }
 
 pub fn is_below(key: &str, tables: &[&str]) -> bool {
-    key.split('.').next().is_some_and(|first| tables.contains(&first))
+    key.split('.')
+        .next()
+        .is_some_and(|first| tables.contains(&first))
 }
 
 /// Reads how each real system among the policies of `scenario` is set, and returns everything that is wrong with it.
 fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     for policy in &scenario.policies {
-        let Some((system, variant)) = policy.system() else { continue };
+        let Some((system, variant)) = policy.system() else {
+            continue;
+        };
         let name = policy.name();
         let own = root.get("policy").and_then(|policies| policies.get(name));
         let mut tree = surroundings(scenario);
@@ -134,7 +179,9 @@ fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<C
         // Istio's rule between zones acts only with outlier detection.
         let has_zones =
             has("outlier_ejection") && !scenario.zone_names().is_empty() && !scenario.has_tiers();
-        lay(&mut tree, &system.tree(variant), &|key| key != "zones" || has_zones);
+        lay(&mut tree, &system.tree(variant), &|key| {
+            key != "zones" || has_zones
+        });
         if tree.has("health_checks") || has("health_checks") {
             lay(&mut tree, &system.checks(), &|_| true);
         }
@@ -155,7 +202,9 @@ fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<C
             }
             errors.push(error);
         }
-        let entries = own.and_then(|own| own.get("workload")).map_or(&[][..], Node::entries);
+        let entries = own
+            .and_then(|own| own.get("workload"))
+            .map_or(&[][..], Node::entries);
         let is_of_clients = |entry: &&Entry| FOR_ALL.contains(&format!("workload.{}", entry.key));
         for Entry { key, node, .. } in entries.iter().filter(is_of_clients) {
             let path = join(&format!("policy.{name}.workload"), key);

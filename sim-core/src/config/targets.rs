@@ -35,11 +35,19 @@ impl Targets {
 fn group(scenario: &Scenario, name: &str) -> Vec<Range<u32>> {
     let groups = scenario.groups_by_id();
     let named = groups.filter(|(_, group)| group.name.as_deref() == Some(name));
-    named.map(|(ids, _)| ids).filter(|ids| !ids.is_empty()).collect()
+    named
+        .map(|(ids, _)| ids)
+        .filter(|ids| !ids.is_empty())
+        .collect()
 }
 
 fn in_zone<'a>(zones: impl Iterator<Item = &'a str>, name: &str) -> Vec<Range<u32>> {
-    ranges((0..).zip(zones).filter(|(_, zone)| *zone == name).map(|(id, _)| id))
+    ranges(
+        (0..)
+            .zip(zones)
+            .filter(|(_, zone)| *zone == name)
+            .map(|(id, _)| id),
+    )
 }
 
 /// A random `share` of `0..total`, at least one id.
@@ -49,7 +57,10 @@ fn draw(seed: u64, number: usize, share: f64, total: u32) -> Vec<Range<u32>> {
     }
     let count = ((f64::from(total) * share).round() as u32).clamp(1, total);
     if count == total {
-        return vec![Range { start: 0, end: total }];
+        return vec![Range {
+            start: 0,
+            end: total,
+        }];
     }
     let mut stream = stream(seed, 0, Purpose::FaultTargets, number as u32);
     // Floyd's algorithm (Bentley and Floyd 1987): `count` distinct ids in as many draws.
@@ -71,11 +82,22 @@ pub(super) const NODES: Whom = Whom("nodes", "0..5 (5 excluded), 10% or a zone")
 
 impl Kind<Targets> for Whom {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Targets> {
-        let named = if self.0 == "servers" { Targets::Group } else { Targets::NodesIn };
-        let targets =
-            if let Value::Text(text) = &item.node.value { parse(text.trim(), named) } else { None };
+        let named = if self.0 == "servers" {
+            Targets::Group
+        } else {
+            Targets::NodesIn
+        };
+        let targets = if let Value::Text(text) = &item.node.value {
+            parse(text.trim(), named)
+        } else {
+            None
+        };
         if targets.is_none() {
-            let group = if self.0 == "servers" { "a group or " } else { "" };
+            let group = if self.0 == "servers" {
+                "a group or "
+            } else {
+                ""
+            };
             let allowed = format!(
                 "ids from the first to before the last, \"0..5\", a share, \"10%\", or the name of \
                  {group}a zone"
@@ -102,8 +124,10 @@ impl Kind<Targets> for Whom {
             Targets::Ids(ids) => {
                 let message = "the range is empty; help: the end is excluded: 3..4 is 3 alone";
                 checker.check(ids.start < ids.end, "", &[], message);
-                let message =
-                    format!("there are no such {}; allowed: ids within 0..{total}", self.0);
+                let message = format!(
+                    "there are no such {}; allowed: ids within 0..{total}",
+                    self.0
+                );
                 checker.check(u64::from(ids.end) <= total, "", counts, message);
             }
             Targets::Percent(percent) => {
@@ -125,8 +149,17 @@ impl Kind<Targets> for Whom {
     }
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
-        let meaning = if key.meaning.is_empty() { "What it hits." } else { key.meaning };
-        keys.push(Key { unit: self.0, range: self.1, meaning, ..key });
+        let meaning = if key.meaning.is_empty() {
+            "What it hits."
+        } else {
+            key.meaning
+        };
+        keys.push(Key {
+            unit: self.0,
+            range: self.1,
+            meaning,
+            ..key
+        });
     }
 }
 
@@ -140,7 +173,12 @@ fn check_name(name: &str, what: &str, known: &[String], otherwise: &str, checker
     };
     let help = did_you_mean(name, &known).unwrap_or_else(|| otherwise.to_owned());
     let message = format!("there is no {what} of this name; allowed: {allowed}; help: {help}");
-    checker.check(known.contains(&name), "", &["servers", "nodes.count"], message);
+    checker.check(
+        known.contains(&name),
+        "",
+        &["servers", "nodes.count"],
+        message,
+    );
 }
 
 /// `named` makes a target of a name.
@@ -150,7 +188,11 @@ fn parse(text: &str, named: fn(String) -> Targets) -> Option<Targets> {
         return percent.is_finite().then_some(Targets::Percent(percent));
     }
     let is_name = text.starts_with(|c: char| c.is_ascii_alphabetic());
-    if is_name { Some(named(text.to_owned())) } else { parse_ids(text).map(Targets::Ids) }
+    if is_name {
+        Some(named(text.to_owned()))
+    } else {
+        parse_ids(text).map(Targets::Ids)
+    }
 }
 
 #[cfg(test)]
@@ -163,17 +205,32 @@ mod tests {
 
     #[test]
     fn a_share_is_rounded_distinct_and_of_the_seed() {
-        for (share, total, expected) in
-            [(0.1, 100, 10), (0.01, 50, 1), (0.001, 10, 1), (1.0, 7, 7), (0.5, 9, 5)]
-        {
+        for (share, total, expected) in [
+            (0.1, 100, 10),
+            (0.01, 50, 1),
+            (0.001, 10, 1),
+            (1.0, 7, 7),
+            (0.5, 9, 5),
+        ] {
             let drawn = draw(1, 0, share, total);
             assert_eq!(count(&drawn), expected, "{share} of {total}");
-            assert!(drawn.windows(2).all(|pair| pair[0].end < pair[1].start), "{drawn:?}");
+            assert!(
+                drawn.windows(2).all(|pair| pair[0].end < pair[1].start),
+                "{drawn:?}"
+            );
             assert!(drawn.iter().all(|range| range.end <= total));
             assert_eq!(drawn, draw(1, 0, share, total));
         }
-        assert_ne!(draw(1, 0, 0.1, 1_000), draw(2, 0, 0.1, 1_000), "another seed");
-        assert_ne!(draw(1, 0, 0.1, 1_000), draw(1, 1, 0.1, 1_000), "another fault");
+        assert_ne!(
+            draw(1, 0, 0.1, 1_000),
+            draw(2, 0, 0.1, 1_000),
+            "another seed"
+        );
+        assert_ne!(
+            draw(1, 0, 0.1, 1_000),
+            draw(1, 1, 0.1, 1_000),
+            "another fault"
+        );
     }
 
     /// Every id is drawn as often as any other: chi-square over 20 ids at 4 000 draws of 5;
@@ -187,8 +244,10 @@ mod tests {
             }
         }
         // Each is in a sample with chance 1/4, so the variance is 3/4 of the mean.
-        let chi: f64 =
-            counts.iter().map(|&n| (f64::from(n) - 1_000.0).powi(2) / (1_000.0 * 0.75)).sum();
+        let chi: f64 = counts
+            .iter()
+            .map(|&n| (f64::from(n) - 1_000.0).powi(2) / (1_000.0 * 0.75))
+            .sum();
         assert!(chi * 19.0 / 20.0 < 64.0, "chi-square {chi}: {counts:?}");
     }
 }

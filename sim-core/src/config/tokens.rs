@@ -50,17 +50,29 @@ impl TokenCounts {
     /// The mean lengths of these.
     pub fn mean_of(prompts: &[RecordedPrompt]) -> Self {
         let [prompt, output] = [0, 1].map(|which| {
-            let sum: u64 = prompts.iter().map(|prompt| u64::from(prompt.tokens[which])).sum();
+            let sum: u64 = prompts
+                .iter()
+                .map(|prompt| u64::from(prompt.tokens[which]))
+                .sum();
             (sum / (prompts.len() as u64).max(1)) as u32
         });
-        Self { prompt, output: output.max(1), cv: 0.0 }
+        Self {
+            prompt,
+            output: output.max(1),
+            cv: 0.0,
+        }
     }
 
     pub(super) fn samplers(self) -> [ServiceSampler; 2] {
         [self.prompt, self.output].map(|mean| {
-            let moments = Moments { mean_ns: mean.into(), cv: self.cv };
+            let moments = Moments {
+                mean_ns: mean.into(),
+                cv: self.cv,
+            };
             let is_constant = self.cv == 0.0 || mean == 0;
-            let constant = ServiceDistribution::Constant { mean_ns: mean.into() };
+            let constant = ServiceDistribution::Constant {
+                mean_ns: mean.into(),
+            };
             let varying = ServiceDistribution::Lognormal { moments };
             if is_constant { constant } else { varying }.sampler()
         })
@@ -82,19 +94,32 @@ impl WorkloadConfig {
         let TokenCounts { prompt, output, .. } = self.tokens.unwrap_or_default();
         let sessions = self.sessions.filter(|sessions| sessions.history);
         // Some are much longer than the mean, and have most of the questions.
-        let before = sessions.and_then(|sessions| sessions.requests).map_or(0.0, |mean| mean - 1.0);
+        let before = sessions
+            .and_then(|sessions| sessions.requests)
+            .map_or(0.0, |mean| mean - 1.0);
         before * (f64::from(prompt) + f64::from(output))
     }
 }
 
 impl Scenario {
     pub(super) fn key_parts(&self) -> KeyParts {
-        let WorkloadConfig { sessions, keys, tokens, .. } = &self.workload;
+        let WorkloadConfig {
+            sessions,
+            keys,
+            tokens,
+            ..
+        } = &self.workload;
         let has_history = sessions.is_some_and(|sessions| sessions.history);
-        let mut parts =
-            KeyParts::new(keys.as_ref(), tokens.map(TokenCounts::samplers), has_history);
+        let mut parts = KeyParts::new(
+            keys.as_ref(),
+            tokens.map(TokenCounts::samplers),
+            has_history,
+        );
         let own = |kind: &RequestKind| {
-            Some(PromptKind { lengths: kind.tokens?.samplers(), priority: kind.priority })
+            Some(PromptKind {
+                lengths: kind.tokens?.samplers(),
+                priority: kind.priority,
+            })
         };
         parts.kinds = self.requests.iter().filter_map(own).collect();
         parts
@@ -110,7 +135,12 @@ impl Scenario {
         let usual_ns = busy_ns(self.workload.tokens, [common, said]);
         let more_ns =
             |kind: &RequestKind| kind.share() * (busy_ns(kind.tokens, [0.0; 2]) - usual_ns);
-        group.speed * 1e9 / self.requests.iter().map(more_ns).fold(usual_ns, |sum, ns| sum + ns)
+        group.speed * 1e9
+            / self
+                .requests
+                .iter()
+                .map(more_ns)
+                .fold(usual_ns, |sum, ns| sum + ns)
     }
 
     /// The time of such a server that a request takes [ns]. Its prompt follows what is common and what was said.
@@ -125,9 +155,15 @@ impl Scenario {
         let unshared = own + said + self.missing_share() * common;
         // Who had the last question remembers what was said.
         let read = unshared - said / f64::from(self.configured_count()).max(1.0);
-        let offloaded = tokens.offload.map_or(0.0, |offload| self.held_share(offload.size));
+        let offloaded = tokens
+            .offload
+            .map_or(0.0, |offload| self.held_share(offload.size));
         let read = read - common * (offloaded + self.missing_share() - 1.0).max(0.0);
-        let size = group.conduct.memory.as_ref().map_or(f64::INFINITY, |memory| memory.size as f64);
+        let size = group
+            .conduct
+            .memory
+            .as_ref()
+            .map_or(f64::INFINITY, |memory| memory.size as f64);
         let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.capacity.into());
         let context = in_service * (common + said + own + output / 2.0) / 1e3;
         let step_ns = tokens.step_ns + tokens.context_ns * context;
@@ -136,7 +172,11 @@ impl Scenario {
         // Where they are apart, the slower part decides.
         let readers = f64::from(self.prefill_servers) / f64::from(self.configured_count());
         let apart_ns = (reading_ns / readers).max(writing_ns / (1.0 - readers));
-        if readers > 0.0 { apart_ns } else { reading_ns + writing_ns }
+        if readers > 0.0 {
+            apart_ns
+        } else {
+            reading_ns + writing_ns
+        }
     }
 
     /// How long a server that does nothing else takes for an answer [ns].
@@ -158,8 +198,14 @@ impl Scenario {
             ("servers.N.priority", self.has_tiers()),
             ("workload.hedge", attempts.hedge.is_some()),
             ("workload.connections", attempts.connections.is_some()),
-            ("workload.retries.avoid = \"others\"", attempts.retries.avoid == Avoid::Others),
-            ("on_no_server = \"least_bad\"", self.health.on_no_server == OnNoServer::LeastBad),
+            (
+                "workload.retries.avoid = \"others\"",
+                attempts.retries.avoid == Avoid::Others,
+            ),
+            (
+                "on_no_server = \"least_bad\"",
+                self.health.on_no_server == OnNoServer::LeastBad,
+            ),
         ] {
             let message = format_args!(
                 "needs a router that selects both servers of each request, and does not go with `{other}`; \
@@ -173,7 +219,9 @@ impl Scenario {
         if self.prefill_servers > 0 {
             self.check_prefill_servers(checker);
         }
-        let has_tokens = self.all_groups().any(|group| group.conduct.tokens.is_some());
+        let has_tokens = self
+            .all_groups()
+            .any(|group| group.conduct.tokens.is_some());
         let message = "say how long prompts and answers are, and no server counts tokens; \
                        help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]";
         let fine = has_tokens || self.workload.tokens.is_none();
@@ -182,7 +230,9 @@ impl Scenario {
                        help: add tokens = { prompt = 500, output = 200 } to [workload]";
         let fine = !has_tokens || self.workload.tokens.is_some();
         checker.check(fine, "workload", &["servers"], message);
-        let all = self.all_groups().all(|group| group.conduct.tokens.is_some());
+        let all = self
+            .all_groups()
+            .all(|group| group.conduct.tokens.is_some());
         let message = "some groups count tokens, and others do not; \
                        help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to each";
         checker.check(all || !has_tokens, "servers", &[], message);
@@ -190,9 +240,13 @@ impl Scenario {
         let common = self.workload.keys.as_ref().map_or(0, KeysConfig::size);
         let whole = common + self.workload.said() as u64 + u64::from(prompt) + u64::from(output);
         let of_kinds = self.requests.iter().filter_map(|kind| kind.tokens);
-        let whole = of_kinds.map(|own| u64::from(own.prompt + own.output)).fold(whole, u64::max);
+        let whole = of_kinds
+            .map(|own| u64::from(own.prompt + own.output))
+            .fold(whole, u64::max);
         for (number, group) in self.servers.iter().enumerate() {
-            let Some(tokens) = group.conduct.tokens else { continue };
+            let Some(tokens) = group.conduct.tokens else {
+                continue;
+            };
             let message = "is no time for a step; allowed: 1us to 10s";
             let (step, context) = (1e3..=1e10, 0.0..=1e10);
             let key = format!("servers.{number}.tokens");
@@ -203,7 +257,12 @@ impl Scenario {
             );
             let memory = group.conduct.memory.as_ref();
             let fine = memory.is_none_or(|memory| memory.size >= whole);
-            checker.check(fine, &format!("servers.{number}.memory.size"), &["workload"], message);
+            checker.check(
+                fine,
+                &format!("servers.{number}.memory.size"),
+                &["workload"],
+                message,
+            );
             let message = "has no effect where servers count tokens: they read again what they miss; \
                            help: leave it out";
             let fine = memory.is_none_or(|memory| memory.miss.is_none());
@@ -213,10 +272,19 @@ impl Scenario {
             let key = format!("servers.{number}.memory");
             checker.check(group.conduct.memory.is_some(), &key, &[], message);
             let Conduct { memory, tokens, .. } = group.conduct.clone();
-            let only = Conduct { memory, tokens, ..Conduct::default() };
+            let only = Conduct {
+                memory,
+                tokens,
+                ..Conduct::default()
+            };
             let message = "servers that count tokens have no other rules of service; \
                            help: leave out discipline, shed, antagonist, cold_start, pauses, slowdown and crash";
-            checker.check(group.conduct == only, &format!("servers.{number}.tokens"), &[], message);
+            checker.check(
+                group.conduct == only,
+                &format!("servers.{number}.tokens"),
+                &[],
+                message,
+            );
         }
     }
 }

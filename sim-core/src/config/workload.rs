@@ -204,7 +204,9 @@ impl HedgeAfter {
             reader.refuse_type(item, "a duration or a percentile");
             return None;
         };
-        let percent = text.strip_prefix('p').and_then(|percent| percent.parse::<f64>().ok());
+        let percent = text
+            .strip_prefix('p')
+            .and_then(|percent| percent.parse::<f64>().ok());
         let problem = match (percent, parse_duration(text)) {
             (Some(percent), _) if percent > 0.0 && percent < 100.0 => {
                 return Some(Self::Percentile(percent));
@@ -237,8 +239,12 @@ pub(super) fn no_keys<T>(_: &mut T, _: &mut Keys<'_, '_, '_>) {}
 
 /// What is retried by default: attempts that time out only where attempts have a timeout.
 fn retried(timed_out: bool) -> Vec<FailureKind> {
-    let mut kinds =
-        vec![FailureKind::Refused, FailureKind::Lost, FailureKind::Failed, FailureKind::Full];
+    let mut kinds = vec![
+        FailureKind::Refused,
+        FailureKind::Lost,
+        FailureKind::Failed,
+        FailureKind::Full,
+    ];
     kinds.extend(timed_out.then_some(FailureKind::TimedOut));
     kinds
 }
@@ -246,15 +252,25 @@ fn retried(timed_out: bool) -> Vec<FailureKind> {
 impl Attempts {
     /// How long after its arrival a request is given up [ns].
     pub fn deadline_ns(&self) -> Option<Nanos> {
-        self.timeout_ns.into_iter().chain(self.proxy_timeout_ns).min()
+        self.timeout_ns
+            .into_iter()
+            .chain(self.proxy_timeout_ns)
+            .min()
     }
 
     /// Whether there is more than retries at once.
     pub fn are_active(&self) -> bool {
-        let Retries { max, budget_ppm, .. } = self.retries;
+        let Retries {
+            max, budget_ppm, ..
+        } = self.retries;
         self.cancel_on_timeout
             || self.hedge.is_some()
-            || self.retries != Retries { max, budget_ppm, ..Retries::default() }
+            || self.retries
+                != Retries {
+                    max,
+                    budget_ppm,
+                    ..Retries::default()
+                }
     }
 
     /// Whether servers are told that an attempt is given up.
@@ -308,7 +324,13 @@ impl WorkloadConfig {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let Self { arrivals, closed_loop, keys, attempts: Attempts { retries, .. }, .. } = self;
+        let Self {
+            arrivals,
+            closed_loop,
+            keys,
+            attempts: Attempts { retries, .. },
+            ..
+        } = self;
         let message = "the trace brings its own keys; \
                        help: leave out workload.keys, or the trace's `key`";
         let has_keys = self.states_key();
@@ -317,17 +339,37 @@ impl WorkloadConfig {
                        help: leave `service` out of the trace: the servers' distributions decide then";
         let is_open = closed_loop.is_none();
         let fine = is_open || !self.states_service();
-        checker.check(fine, "arrivals.closed_loop", &["arrivals.trace.service"], message);
+        checker.check(
+            fine,
+            "arrivals.closed_loop",
+            &["arrivals.trace.service"],
+            message,
+        );
         let message = "are for the tokens of answers, and there are none; \
                        help: add tokens = { prompt = 500, output = 200 }, or leave them out";
-        checker.check(self.goals.is_none() || self.tokens.is_some(), "goals", &["tokens"], message);
+        checker.check(
+            self.goals.is_none() || self.tokens.is_some(),
+            "goals",
+            &["tokens"],
+            message,
+        );
         let message = "nothing arrives; \
                        help: write arrivals.poisson = { rate = \"70%\" }, or arrivals.closed_loop";
-        checker.check(!is_open || *arrivals != Arrivals::Nothing, "arrivals", &[], message);
+        checker.check(
+            !is_open || *arrivals != Arrivals::Nothing,
+            "arrivals",
+            &[],
+            message,
+        );
         let message = "no attempt times out: `timeout` ends the whole request; \
                        help: add attempt_timeout to workload.retries, or leave \"timed_out\" out";
         let is_timed =
             !retries.on.contains(&FailureKind::TimedOut) || retries.attempt_timeout_ns.is_some();
-        checker.check(is_timed, "retries.on", &["retries.attempt_timeout"], message);
+        checker.check(
+            is_timed,
+            "retries.on",
+            &["retries.attempt_timeout"],
+            message,
+        );
     }
 }

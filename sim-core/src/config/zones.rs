@@ -19,9 +19,15 @@ pub(super) struct Total<K>(pub K);
 
 impl<K: Kind<u32>> Kind<u32> for Total<K> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
-        let Value::Table(_) = item.node.value else { return self.0.read(reader, item) };
+        let Value::Table(_) = item.node.value else {
+            return self.0.read(reader, item);
+        };
         let counts = ByName(count(..)).read(reader, item)?;
-        Some(counts.iter().fold(0, |sum: u32, (_, count)| sum.saturating_add(*count)))
+        Some(
+            counts
+                .iter()
+                .fold(0, |sum: u32, (_, count)| sum.saturating_add(*count)),
+        )
     }
 
     fn write(&self, value: &mut u32) -> Written {
@@ -42,7 +48,9 @@ pub(super) struct Parts;
 impl Kind<ByZone> for Parts {
     /// [`Total`] has reported what cannot be read.
     fn read(&self, _: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ByZone> {
-        let Value::Table(entries) = &item.node.value else { return None };
+        let Value::Table(entries) = &item.node.value else {
+            return None;
+        };
         let counts = entries.iter().map(|entry| match entry.node.value {
             Value::Whole(Some(count)) => Some((entry.key.clone(), count.try_into().ok()?)),
             _ => None,
@@ -79,8 +87,12 @@ pub(super) struct Weights;
 impl Kind<TrafficWeights> for Weights {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<TrafficWeights> {
         match item.node.value {
-            Value::List(_) => Several(at_least(0.0)).read(reader, item).map(TrafficWeights::ByNode),
-            Value::Table(_) => ByName(at_least(0.0)).read(reader, item).map(TrafficWeights::ByZone),
+            Value::List(_) => Several(at_least(0.0))
+                .read(reader, item)
+                .map(TrafficWeights::ByNode),
+            Value::Table(_) => ByName(at_least(0.0))
+                .read(reader, item)
+                .map(TrafficWeights::ByZone),
             _ => {
                 let error = reader.refuse(item, "says not which load balancers get how much");
                 error.allowed = Some("weights by zone, or a number for each load balancer".into());
@@ -103,7 +115,12 @@ impl Kind<TrafficWeights> for Weights {
             TrafficWeights::ByNode(weights) => weights.clone(),
         };
         let fine = weights.iter().all(|&weight| weight >= 0.0) && weights.iter().sum::<f64>() > 0.0;
-        checker.check(fine, "", &[], "must be weights of 0 or more, and one above 0");
+        checker.check(
+            fine,
+            "",
+            &[],
+            "must be weights of 0 or more, and one above 0",
+        );
     }
 
     fn allowed(&self) -> (&'static str, String) {
@@ -129,13 +146,21 @@ impl Scenario {
     /// Names of the zones that have servers or load balancers, in the order of the file.
     pub fn zone_names(&self) -> Vec<&str> {
         let groups = self.all_groups().map(|group| &group.by_zone);
-        unique(groups.chain([&self.nodes.by_zone]).flatten().map(|(zone, _)| zone.as_str()))
+        unique(
+            groups
+                .chain([&self.nodes.by_zone])
+                .flatten()
+                .map(|(zone, _)| zone.as_str()),
+        )
     }
 
     /// Names of the zones that have servers, or may get some from an autoscaler.
     pub(super) fn zones_with_servers(&self) -> Vec<&str> {
         unique(self.all_groups().flat_map(|group| {
-            let filled = group.by_zone.iter().filter(|(_, n)| *n > 0 || group.autoscale.is_some());
+            let filled = group
+                .by_zone
+                .iter()
+                .filter(|(_, n)| *n > 0 || group.autoscale.is_some());
             filled.map(|(zone, _)| zone.as_str())
         }))
     }
@@ -144,20 +169,27 @@ impl Scenario {
     pub fn server_zones<'a>(&'a self) -> Vec<&'a str> {
         let zones = |(ids, group): (Range<u32>, &'a ServerGroup)| {
             let first = self.place_in_group(&ids, group);
-            ids.enumerate().filter_map(move |(i, _)| zone_at(&group.by_zone, first + i as u32))
+            ids.enumerate()
+                .filter_map(move |(i, _)| zone_at(&group.by_zone, first + i as u32))
         };
         self.groups_by_id().flat_map(zones).collect()
     }
 
     /// The place in its group of the first of these servers: those that autoscalers add follow the others.
     fn place_in_group(&self, ids: &Range<u32>, group: &ServerGroup) -> u32 {
-        if ids.start >= self.planned_count() { group.count } else { 0 }
+        if ids.start >= self.planned_count() {
+            group.count
+        } else {
+            0
+        }
     }
 
     /// The same of the load balancers.
     pub fn node_zones(&self) -> Vec<&str> {
         let NodesConfig { count, by_zone, .. } = &self.nodes;
-        (0..*count).filter_map(|index| zone_at(by_zone, index)).collect()
+        (0..*count)
+            .filter_map(|index| zone_at(by_zone, index))
+            .collect()
     }
 
     /// Number of a server's zone in [`Self::zone_names`].
@@ -189,10 +221,15 @@ impl Scenario {
             let entered = nodes.iter().zip(&weights).filter(|(own, _)| **own == zone);
             let entered: f64 = entered.map(|(_, weight)| weight).sum();
             let own = servers.iter().filter(|own| **own == zone).count();
-            (entered / weights.iter().sum::<f64>(), own as f64 / servers.len() as f64)
+            (
+                entered / weights.iter().sum::<f64>(),
+                own as f64 / servers.len() as f64,
+            )
         };
         let zones = self.zones_with_servers().into_iter();
-        zones.map(|zone| (zone, share(zone).0, share(zone).1)).collect()
+        zones
+            .map(|zone| (zone, share(zone).0, share(zone).1))
+            .collect()
     }
 
     /// Weights of the load balancers. Those of a zone share its traffic.
@@ -203,7 +240,10 @@ impl Scenario {
         };
         let zones = self.node_zones();
         let weight = |zone: &&str| {
-            let weight = weights.iter().find(|(name, _)| name == zone).map_or(0.0, |(_, w)| *w);
+            let weight = weights
+                .iter()
+                .find(|(name, _)| name == zone)
+                .map_or(0.0, |(_, w)| *w);
             weight / zones.iter().filter(|other| *other == zone).count() as f64
         };
         zones.iter().map(weight).collect()
@@ -233,7 +273,12 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
         ("network.between_zones", network.between_zones.is_some()),
         ("network.zone_price", network.zone_price.is_some()),
     ] {
-        checker.check(!is_used || !names.is_empty(), key, &["servers", "nodes.count"], message);
+        checker.check(
+            !is_used || !names.is_empty(),
+            key,
+            &["servers", "nodes.count"],
+            message,
+        );
     }
     if !names.is_empty() {
         counts(scenario, &names, checker);
@@ -253,11 +298,17 @@ fn counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
     let nodes = &scenario.nodes;
     let groups = scenario.servers.iter().enumerate();
     let groups = groups.map(|(index, group)| (format!("servers.{index}.count"), group));
-    let added = scenario.faults.iter().enumerate().filter_map(|(index, fault)| match &fault.kind {
-        FaultKind::Add { group } => Some((format!("faults.{index}.add.count"), group)),
-        _ => None,
-    });
-    let servers = groups.chain(added).map(|(key, group)| (key, &group.by_zone, group.count));
+    let added = scenario
+        .faults
+        .iter()
+        .enumerate()
+        .filter_map(|(index, fault)| match &fault.kind {
+            FaultKind::Add { group } => Some((format!("faults.{index}.add.count"), group)),
+            _ => None,
+        });
+    let servers = groups
+        .chain(added)
+        .map(|(key, group)| (key, &group.by_zone, group.count));
     for (key, by_zone, count) in
         servers.chain([("nodes.count".to_owned(), &nodes.by_zone, nodes.count)])
     {
@@ -270,8 +321,16 @@ fn counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         );
         checker.check(!by_zone.is_empty() || count == 0, &key, &[], message);
     }
-    let message = format_args!("in {} zones are too many; allowed: {ZONES_MAX} zones", names.len());
-    checker.check(names.len() <= ZONES_MAX, "nodes.count", &["servers"], message);
+    let message = format_args!(
+        "in {} zones are too many; allowed: {ZONES_MAX} zones",
+        names.len()
+    );
+    checker.check(
+        names.len() <= ZONES_MAX,
+        "nodes.count",
+        &["servers"],
+        message,
+    );
 }
 
 /// Checks the zones that [`ZoneRule::Shares`] and [`ZoneRule::Weights`] name.
@@ -293,7 +352,9 @@ fn shares(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
             known(names, zone, &join(&key, zone), checker);
         }
         let is_empty = |zone| names.contains(&zone) && !filled.contains(&zone);
-        let is_served = to.iter().any(|(zone, weight)| *weight > 0.0 && !is_empty(zone));
+        let is_served = to
+            .iter()
+            .any(|(zone, weight)| *weight > 0.0 && !is_empty(zone));
         let message = "sends requests nowhere; allowed: a weight above 0 for a zone with servers";
         checker.check(is_served, &key, &["servers"], message);
     }
@@ -306,7 +367,10 @@ fn each_zone(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         let key = if is_of(&scenario.nodes.by_zone, name) {
             format!("nodes.count.{name}")
         } else {
-            let index = scenario.servers.iter().position(|group| is_of(&group.by_zone, name));
+            let index = scenario
+                .servers
+                .iter()
+                .position(|group| is_of(&group.by_zone, name));
             format!("servers.{}.count.{name}", index.unwrap_or_default())
         };
         let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
@@ -323,13 +387,20 @@ fn each_zone(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
 fn known(names: &[&str], name: &str, key: &str, checker: &mut Checker) {
     let help = did_you_mean(name, names).map_or_else(String::new, |fix| format!("; help: {fix}"));
     let message = format_args!("there is no such zone; allowed: {}{help}", names.join(", "));
-    checker.check(names.contains(&name), key, &["servers", "nodes.count"], message);
+    checker.check(
+        names.contains(&name),
+        key,
+        &["servers", "nodes.count"],
+        message,
+    );
 }
 
 /// Heartbeats from other zones must not be too old when the next ones come.
 fn heartbeats(scenario: &Scenario, checker: &mut Checker) {
     let delay = scenario.network.between_zones.as_ref();
-    let Some(oldest_ns) = delay.and_then(|delay| scenario.too_old_ns(delay)) else { return };
+    let Some(oldest_ns) = delay.and_then(|delay| scenario.too_old_ns(delay)) else {
+        return;
+    };
     let message = format_args!(
         "servers of other zones would look failed between two of their heartbeats; \
          help: write a heartbeat.failure_timeout above {}",
@@ -341,9 +412,18 @@ fn heartbeats(scenario: &Scenario, checker: &mut Checker) {
 /// Checks whom `nodes.traffic` and `nodes.shift` name.
 fn traffic(scenario: &Scenario, checker: &mut Checker) {
     let nodes = &scenario.nodes;
-    let first = nodes.traffic.as_ref().map(|traffic| ("nodes.traffic", traffic));
-    let later = nodes.shift.as_ref().map(|shift| ("nodes.shift.traffic", &shift.traffic));
-    let is_in_time = nodes.shift.as_ref().is_none_or(|shift| shift.at_ns < scenario.duration_ns);
+    let first = nodes
+        .traffic
+        .as_ref()
+        .map(|traffic| ("nodes.traffic", traffic));
+    let later = nodes
+        .shift
+        .as_ref()
+        .map(|shift| ("nodes.shift.traffic", &shift.traffic));
+    let is_in_time = nodes
+        .shift
+        .as_ref()
+        .is_none_or(|shift| shift.at_ns < scenario.duration_ns);
     let end = format_duration(scenario.duration_ns);
     let message = format_args!("the run has ended by then; allowed: 0s to below {end}");
     checker.check(is_in_time, "nodes.shift.at", &["duration"], message);

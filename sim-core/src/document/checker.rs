@@ -37,13 +37,20 @@ pub struct Limits {
 }
 
 /// Keys that the number of servers depends on.
-pub const SERVER_COUNTS: [&str; 3] =
-    ["servers.N.count", "faults.N.add.count", "faults.N.add.group"];
+pub const SERVER_COUNTS: [&str; 3] = [
+    "servers.N.count",
+    "faults.N.add.count",
+    "faults.N.add.group",
+];
 
 impl Checker {
     /// Skips checks that depend on the keys in `invalid`.
     pub fn new(invalid: Vec<String>, limits: Limits) -> Self {
-        Self { invalid, limits, ..Self::default() }
+        Self {
+            invalid,
+            limits,
+            ..Self::default()
+        }
     }
 
     /// Runs `check` with paths below `key`.
@@ -61,7 +68,9 @@ impl Checker {
 
     /// The same for a whole path.
     fn is_wrong(&self, path: &str) -> bool {
-        self.invalid.iter().any(|invalid| path.is_empty() || related(invalid, path))
+        self.invalid
+            .iter()
+            .any(|invalid| path.is_empty() || related(invalid, path))
     }
 
     /// Adds an error of a key of the table (`""`: of the table itself) unless the check holds. `rests_on` names the
@@ -72,12 +81,15 @@ impl Checker {
             return;
         }
         let path = join(&self.path, key);
-        self.errors.push(ConfigError::from_message(&path, &message.to_string()));
+        self.errors
+            .push(ConfigError::from_message(&path, &message.to_string()));
         self.invalid.push(path);
     }
 }
 
 /// Whether one of two dotted paths is the other or leads to it; `N` stands for any element of a list.
 fn related(a: &str, b: &str) -> bool {
-    a.split('.').zip(b.split('.')).all(|(a, b)| a == b || a == "N" || b == "N")
+    a.split('.')
+        .zip(b.split('.'))
+        .all(|(a, b)| a == b || a == "N" || b == "N")
 }

@@ -25,7 +25,13 @@ impl<T, K: Kind<T>> Kind<Option<T>> for Or<K> {
         }
         let before = reader.errors.len();
         let read = kind.read(reader, item).map(Some);
-        also_allow(word, reader.errors.get_mut(before).filter(|error| error.key == item.path));
+        also_allow(
+            word,
+            reader
+                .errors
+                .get_mut(before)
+                .filter(|error| error.key == item.path),
+        );
         read
     }
 
@@ -56,7 +62,10 @@ fn also_allow(word: &str, error: Option<&mut ConfigError>) {
     if error.problem.ends_with("not a text") {
         error.problem = "unknown choice".into();
     }
-    let also = error.allowed.take().map_or_else(String::new, |also| format!(", or {also}"));
+    let also = error
+        .allowed
+        .take()
+        .map_or_else(String::new, |also| format!(", or {also}"));
     error.allowed = Some(format!("\"{word}\"{also}"));
 }
 
@@ -125,7 +134,10 @@ impl<T, K: Kind<T>> Kind<T> for Reworded<K> {
         let first = keys.len();
         self.1.list(key, keys);
         let reword = |text: &str| {
-            self.0.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)).leak()
+            self.0
+                .iter()
+                .fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
+                .leak()
         };
         for key in &mut keys[first..] {
             (key.default, key.meaning) = (reword(key.default), reword(key.meaning));
@@ -205,8 +217,9 @@ impl<T, K: Kind<T>> Kind<Vec<(String, T)>> for ByName<K> {
         if named.is_empty() {
             return Written::Nothing;
         }
-        let written =
-            named.iter_mut().map(|(key, value)| (name(key).into_owned(), self.0.write(value)));
+        let written = named
+            .iter_mut()
+            .map(|(key, value)| (name(key).into_owned(), self.0.write(value)));
         Written::Table(written.collect())
     }
 
@@ -230,7 +243,15 @@ impl<T, K: Kind<T>> Kind<Vec<T>> for Several<K> {
                 Some("write [\"refused\"], say".into());
             return None;
         };
-        let one = |node| self.0.read(reader, &Item { path: item.path.clone(), node });
+        let one = |node| {
+            self.0.read(
+                reader,
+                &Item {
+                    path: item.path.clone(),
+                    node,
+                },
+            )
+        };
         nodes.iter().map(one).collect()
     }
 

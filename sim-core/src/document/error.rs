@@ -31,7 +31,11 @@ pub struct ConfigError {
 
 impl ConfigError {
     pub fn new(key: impl Into<String>, problem: impl Into<String>) -> Self {
-        Self { key: key.into(), problem: problem.into(), ..Self::default() }
+        Self {
+            key: key.into(),
+            problem: problem.into(),
+            ..Self::default()
+        }
     }
 
     /// From `PROBLEM; allowed: VALUES; help: WHAT TO DO`, the last two optional.
@@ -42,7 +46,11 @@ impl ConfigError {
         }
         let (message, fix) = cut(message, "; help: ");
         let (problem, allowed) = cut(message, "; allowed: ");
-        Self { allowed, fix, ..Self::new(key, problem) }
+        Self {
+            allowed,
+            fix,
+            ..Self::new(key, problem)
+        }
     }
 
     #[must_use]

@@ -30,7 +30,11 @@ pub trait Kind<T> {
     /// Adds the rows of `lbsim list keys`.
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
         let (unit, range) = self.allowed();
-        keys.push(Key { unit, range: range.leak(), ..key });
+        keys.push(Key {
+            unit,
+            range: range.leak(),
+            ..key
+        });
     }
 }
 
@@ -61,7 +65,10 @@ pub struct Words<T: 'static>(pub &'static [(&'static str, T)]);
 impl<T: Copy + PartialEq> Kind<T> for Words<T> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
         let word = values::word(reader, item, self.0.iter().map(|(word, _)| *word))?;
-        self.0.iter().find(|(known, _)| *known == word).map(|(_, value)| *value)
+        self.0
+            .iter()
+            .find(|(known, _)| *known == word)
+            .map(|(_, value)| *value)
     }
 
     fn write(&self, value: &mut T) -> Written {
@@ -70,7 +77,14 @@ impl<T: Copy + PartialEq> Kind<T> for Words<T> {
     }
 
     fn allowed(&self) -> (&'static str, String) {
-        ("", self.0.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", "))
+        (
+            "",
+            self.0
+                .iter()
+                .map(|(word, _)| *word)
+                .collect::<Vec<_>>()
+                .join(", "),
+        )
     }
 }
 
@@ -97,8 +111,9 @@ impl<T> Kind<T> for Special<T> {
 }
 
 #[expect(non_upper_case_globals, reason = "other kinds are types")]
-pub const Flag: Special<bool> =
-    Special("", "true, false", values::flag, |flag| Written::Value(flag.to_string()));
+pub const Flag: Special<bool> = Special("", "true, false", values::flag, |flag| {
+    Written::Value(flag.to_string())
+});
 
 /// A duration [ns], by the least that it may be.
 #[derive(PartialEq)]
@@ -173,9 +188,21 @@ pub struct Count {
 
 /// A whole number in this range.
 pub fn count(range: impl RangeBounds<u64>) -> Count {
-    let least = if let Bound::Included(&least) = range.start_bound() { least } else { 0 };
-    let most = if let Bound::Included(&most) = range.end_bound() { most } else { u64::MAX };
-    Count { least, most, unit: "" }
+    let least = if let Bound::Included(&least) = range.start_bound() {
+        least
+    } else {
+        0
+    };
+    let most = if let Bound::Included(&most) = range.end_bound() {
+        most
+    } else {
+        u64::MAX
+    };
+    Count {
+        least,
+        most,
+        unit: "",
+    }
 }
 
 impl Count {
@@ -193,7 +220,11 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> Kind<T> for Count {
         };
         let count = whole.and_then(|whole| T::try_from(u64::try_from(whole).ok()?).ok());
         if count.is_none() {
-            let most = if T::try_from(u64::MAX).is_ok() { u64::MAX } else { u32::MAX.into() };
+            let most = if T::try_from(u64::MAX).is_ok() {
+                u64::MAX
+            } else {
+                u32::MAX.into()
+            };
             let allowed = format!("a whole number, 0 to {most}");
             reader.refuse(item, "is out of range").allowed = Some(allowed);
         }
@@ -213,7 +244,11 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> Kind<T> for Count {
 
     fn allowed(&self) -> (&'static str, String) {
         let Self { least, most, unit } = *self;
-        let most = if most == u64::MAX { "or more".to_owned() } else { format!("to {most}") };
+        let most = if most == u64::MAX {
+            "or more".to_owned()
+        } else {
+            format!("to {most}")
+        };
         (unit, format!("{least} {most}"))
     }
 }
@@ -227,11 +262,20 @@ pub struct Number {
 }
 
 pub const fn above(low: f64) -> Number {
-    Number { low, is_above: true, high: f64::MAX, is_below: false, unit: "" }
+    Number {
+        low,
+        is_above: true,
+        high: f64::MAX,
+        is_below: false,
+        unit: "",
+    }
 }
 
 pub const fn at_least(low: f64) -> Number {
-    Number { is_above: false, ..above(low) }
+    Number {
+        is_above: false,
+        ..above(low)
+    }
 }
 
 impl Number {
@@ -242,7 +286,11 @@ impl Number {
 
     #[must_use]
     pub const fn below(self, high: f64) -> Self {
-        Self { high, is_below: true, ..self }
+        Self {
+            high,
+            is_below: true,
+            ..self
+        }
     }
 
     #[must_use]
@@ -272,7 +320,13 @@ impl Kind<f64> for Number {
     }
 
     fn allowed(&self) -> (&'static str, String) {
-        let Self { low, is_above, high, is_below, unit } = *self;
+        let Self {
+            low,
+            is_above,
+            high,
+            is_below,
+            unit,
+        } = *self;
         let below = if is_below { "below " } else { "" };
         let range = match (is_above, high >= f64::MAX) {
             (true, true) => format!("above {low}"),
@@ -309,11 +363,20 @@ impl Kind<u32> for Number {
 }
 
 /// What is counted per time; unit and range in the list of keys; the range [1/s].
-pub struct Rate(pub &'static str, pub &'static str, pub &'static str, pub Number);
+pub struct Rate(
+    pub &'static str,
+    pub &'static str,
+    pub &'static str,
+    pub Number,
+);
 
 /// Also a share of the fleet's capacity.
-pub const REQUEST_RATE: Rate =
-    Rate("requests", "requests/time or %", "above 0, to 1e9/s a node", above(0.0));
+pub const REQUEST_RATE: Rate = Rate(
+    "requests",
+    "requests/time or %",
+    "above 0, to 1e9/s a node",
+    above(0.0),
+);
 
 impl Kind<f64> for Rate {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
@@ -332,15 +395,19 @@ impl Kind<f64> for Rate {
                 Ok(RawRate::Percent(_)) => (format!("is no rate of {of}, but a share"), None),
                 Err(reason) => (format!("not a rate: {reason}"), None),
             },
-            Value::Whole(Some(n)) => {
-                ("a rate needs a unit".into(), Some(format!("write \"{n}/s\"")))
-            }
+            Value::Whole(Some(n)) => (
+                "a rate needs a unit".into(),
+                Some(format!("write \"{n}/s\"")),
+            ),
             _ => ("must be a rate in quotes".into(), None),
         };
         let error = reader.refuse(item, problem);
         let form = RATE_FORM.split(" or ").next().unwrap_or_default();
-        error.allowed =
-            Some(if has_shares { RATE_FORM.into() } else { form.replace("requests", of) });
+        error.allowed = Some(if has_shares {
+            RATE_FORM.into()
+        } else {
+            form.replace("requests", of)
+        });
         error.fix = fix;
         None
     }
@@ -351,8 +418,15 @@ impl Kind<f64> for Rate {
 
     fn check(&self, rate: &mut f64, checker: &mut Checker) {
         // A share depends on the capacity of the servers.
-        let rests_on = if self.1.ends_with('%') { &["nodes.count", "servers"][..] } else { &[] };
-        let message = format_args!("is out of range; allowed: {}", Kind::<f64>::allowed(&self.3).1);
+        let rests_on = if self.1.ends_with('%') {
+            &["nodes.count", "servers"][..]
+        } else {
+            &[]
+        };
+        let message = format_args!(
+            "is out of range; allowed: {}",
+            Kind::<f64>::allowed(&self.3).1
+        );
         checker.check(self.3.contains(*rate), "", rests_on, message);
         let most = checker.limits.rate_max;
         let message = format_args!(

@@ -83,7 +83,9 @@ fn read_one(
 ) -> bool {
     let words = value.words();
     if matches!(item.node.value, Value::Text(_)) || single_words(value).len() == words.len() {
-        let Some(word) = values::word(reader, item, words.iter().copied()) else { return false };
+        let Some(word) = values::word(reader, item, words.iter().copied()) else {
+            return false;
+        };
         value.choose(word);
         value.chosen(&mut Keys::Read(reader, &mut Section::empty(item)));
     } else {
@@ -112,7 +114,10 @@ fn list_one(value: &mut dyn Alternatives, key: Key, keys: &mut Vec<Key>) {
             1 => ", or the following",
             _ => ", or one of the following",
         };
-        keys.push(Key { range: format!("{}{more}", words.join(", ")).leak(), ..key });
+        keys.push(Key {
+            range: format!("{}{more}", words.join(", ")).leak(),
+            ..key
+        });
     }
     Keys::List(keys, key.path).one_of(value);
 }
@@ -123,8 +128,11 @@ impl Keys<'_, '_, '_> {
         match self {
             Self::Read(reader, section) => {
                 // The variant without a name has no key.
-                let (words, unnamed): (Vec<_>, Vec<_>) =
-                    value.words().iter().copied().partition(|word| !word.is_empty());
+                let (words, unnamed): (Vec<_>, Vec<_>) = value
+                    .words()
+                    .iter()
+                    .copied()
+                    .partition(|word| !word.is_empty());
                 let mut chosen = words.clone();
                 chosen.retain(|word| section.get(reader, word).is_some());
                 if chosen.is_empty() {

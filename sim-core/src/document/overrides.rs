@@ -16,20 +16,31 @@ const SHORT_FORMS: [(&str, &str); 1] = [("calls", "fleet")];
 
 /// The key that a text at `key` is the value of, in a table in its place; `None` if it stands for none.
 pub fn key_of_text(key: &str) -> Option<&'static str> {
-    SHORT_FORMS.iter().find(|(short, _)| *short == key).map(|(_, long)| *long)
+    SHORT_FORMS
+        .iter()
+        .find(|(short, _)| *short == key)
+        .map(|(_, long)| *long)
 }
 
 /// Makes the text at such a key the table that it stands for.
 pub fn spell_out(Entry { key, node, .. }: &mut Entry) {
     if let (Value::Text(_), Some(long)) = (&node.value, key_of_text(key)) {
         let (key, key_place) = (long.to_owned(), node.place.clone());
-        node.value = Value::Table(vec![Entry { key, key_place, node: node.clone() }]);
+        node.value = Value::Table(vec![Entry {
+            key,
+            key_place,
+            node: node.clone(),
+        }]);
     }
 }
 
 /// A dotted key with `policy` in place of [`SYSTEM`].
 pub fn with_policy(key: &str) -> String {
-    if covers(SYSTEM, key) { key.replacen(SYSTEM, "policy", 1) } else { key.to_owned() }
+    if covers(SYSTEM, key) {
+        key.replacen(SYSTEM, "policy", 1)
+    } else {
+        key.to_owned()
+    }
 }
 
 /// An override as the user wrote it; its places count in this text.
@@ -40,17 +51,35 @@ pub(crate) fn written(key: &str, value: &str) -> String {
 /// Lays one override over the tree, or returns why that is impossible. Later ones win.
 pub(crate) fn apply(root: &mut Node, number: usize, key: &str, value: &str) -> Option<ConfigError> {
     let text = Text::Override(number);
-    let key_place = &Place { text, span: 0..key.len() };
+    let key_place = &Place {
+        text,
+        span: 0..key.len(),
+    };
     let (origin, start) = (Origin::Override(written(key, value)), key.len() + 1);
     match parse_override(value, text, start) {
-        Ok(node) => set(root, Overlay { key, key_place, value: &node }, origin),
+        Ok(node) => set(
+            root,
+            Overlay {
+                key,
+                key_place,
+                value: &node,
+            },
+            origin,
+        ),
         Err(problem) => {
             let span = Some(start..start + value.len());
             // Shells take quotes away, and make several words of `{a,b}`.
             let fix = format!(
                 "write it as in a file, and all of it in single quotes: --set '{key}={{ name = \"text\" }}'"
             );
-            Some(ConfigError { origin, span, ..ConfigError::new(key, problem) }.fix(fix))
+            Some(
+                ConfigError {
+                    origin,
+                    span,
+                    ..ConfigError::new(key, problem)
+                }
+                .fix(fix),
+            )
         }
     }
 }
@@ -91,36 +120,65 @@ fn tables(names: &Node) -> Option<Vec<Entry>> {
         _ => return None,
     };
     let table = |Node { place, value }: &Node| {
-        let Value::Text(name) = value else { return None };
-        let node = Node { place: place.clone(), value: Value::Table(Vec::new()) };
-        Some(Entry { key: name.clone(), key_place: place.clone(), node })
+        let Value::Text(name) = value else {
+            return None;
+        };
+        let node = Node {
+            place: place.clone(),
+            value: Value::Table(Vec::new()),
+        };
+        Some(Entry {
+            key: name.clone(),
+            key_place: place.clone(),
+            node,
+        })
     };
     names.iter().map(table).collect()
 }
 
 /// The value of `policy` instead of `old`. Names choose policies: what is set for these stays.
 fn chosen(old: &Node, new: Node) -> Node {
-    let (Value::Table(set), Some(mut tables)) = (&old.value, tables(&new)) else { return new };
+    let (Value::Table(set), Some(mut tables)) = (&old.value, tables(&new)) else {
+        return new;
+    };
     let mut is_set = false;
     for entry in &mut tables {
         if let Some(known) = set.iter().find(|known| known.key == entry.key) {
             (is_set, entry.node) = (true, known.node.clone());
         }
     }
-    if is_set { Node { value: Value::Table(tables), ..new } } else { new }
+    if is_set {
+        Node {
+            value: Value::Table(tables),
+            ..new
+        }
+    } else {
+        new
+    }
 }
 
 /// Puts a value at its key, or returns why that is impossible. Tables on the way are created. They replace other values: the type check that follows names
 /// the override.
 pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Option<ConfigError> {
-    let Overlay { key, key_place, value } = overlay;
+    let Overlay {
+        key,
+        key_place,
+        value,
+    } = overlay;
     let span = Some(key_place.span.clone());
-    let error = |problem: &str| ConfigError { origin, span, ..ConfigError::new(key, problem) };
+    let error = |problem: &str| ConfigError {
+        origin,
+        span,
+        ..ConfigError::new(key, problem)
+    };
     let Some(segments) = segments(&with_policy(key)) else {
         let allowed = "names and numbers joined by dots: servers.0.capacity";
         return Some(error("not a key").allowed(allowed));
     };
-    let table = || Node { place: key_place.clone(), value: Value::Table(Vec::new()) };
+    let table = || Node {
+        place: key_place.clone(),
+        value: Value::Table(Vec::new()),
+    };
     let mut target = root;
     for (depth, segment) in segments.iter().enumerate() {
         if depth == 1
@@ -136,7 +194,10 @@ pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Opti
         target = match &mut target.value {
             Value::List(items) => {
                 let last = items.len().checked_sub(1);
-                let item = segment.parse().ok().and_then(|index: usize| items.get_mut(index));
+                let item = segment
+                    .parse()
+                    .ok()
+                    .and_then(|index: usize| items.get_mut(index));
                 let Some(item) = item else {
                     let list = segments[..depth].join(".");
                     let mut error = error(&format!("`{list}` has no element `{segment}`"));
@@ -154,7 +215,11 @@ pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Opti
                 let index = entries.iter().position(|entry| entry.key == *segment);
                 let index = index.unwrap_or_else(|| {
                     let key_place = key_place.clone();
-                    entries.push(Entry { key: segment.clone(), key_place, node: table() });
+                    entries.push(Entry {
+                        key: segment.clone(),
+                        key_place,
+                        node: table(),
+                    });
                     entries.len() - 1
                 });
                 if depth + 1 < segments.len() {
@@ -165,6 +230,10 @@ pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Opti
             _ => unreachable!("replaced by a table"),
         };
     }
-    *target = if segments == ["policy"] { chosen(target, value.clone()) } else { value.clone() };
+    *target = if segments == ["policy"] {
+        chosen(target, value.clone())
+    } else {
+        value.clone()
+    };
     None
 }

@@ -61,14 +61,28 @@ pub struct Item<'t> {
 
 impl<'a> SettingsReader<'a> {
     pub fn new(read: Option<&'a ReadFile<'a>>, texts: Texts<'a>) -> Self {
-        Self { read, texts, capacity_per_s: Some(0.0), ..Self::default() }
+        Self {
+            read,
+            texts,
+            capacity_per_s: Some(0.0),
+            ..Self::default()
+        }
     }
 
     /// A new one for another view of the same file.
     #[must_use]
     pub fn again(&self) -> Self {
-        let Self { read, texts, of_balancers, .. } = *self;
-        Self { of_balancers, calls: self.calls.clone(), ..Self::new(read, texts) }
+        let Self {
+            read,
+            texts,
+            of_balancers,
+            ..
+        } = *self;
+        Self {
+            of_balancers,
+            calls: self.calls.clone(),
+            ..Self::new(read, texts)
+        }
     }
 
     /// Adds an error: the value of `item` cannot be used.
@@ -122,7 +136,9 @@ impl<'a> SettingsReader<'a> {
 
     /// Whether the value of `key` comes from an override or a sweep.
     pub fn is_overridden(&self, key: &str) -> bool {
-        self.places.get(key).is_some_and(|(_, value)| value.text != Text::File)
+        self.places
+            .get(key)
+            .is_some_and(|(_, value)| value.text != Text::File)
     }
 
     /// Where `key` itself is written.
@@ -149,7 +165,11 @@ impl<'a> SettingsReader<'a> {
         let found = text.get(place.span.clone()).unwrap_or_default();
         let line = found.lines().next().unwrap_or_default();
         let short: String = line.chars().take(FOUND_CHARS_MAX).collect();
-        error.found = Some(if short.len() < found.len() { format!("{short} ...") } else { short });
+        error.found = Some(if short.len() < found.len() {
+            format!("{short} ...")
+        } else {
+            short
+        });
     }
 }
 
@@ -167,12 +187,18 @@ pub struct Section<'t> {
 impl<'t> Section<'t> {
     /// The table at the top of the file.
     pub fn root(node: &'t Node) -> Self {
-        Self { entries: node.entries(), ..Self::default() }
+        Self {
+            entries: node.entries(),
+            ..Self::default()
+        }
     }
 
     /// A table that is not in the file.
     pub fn absent(path: String) -> Self {
-        Self { path, ..Self::default() }
+        Self {
+            path,
+            ..Self::default()
+        }
     }
 
     /// The table in `item`; anything else is an error, and is read as an empty table.
@@ -180,13 +206,21 @@ impl<'t> Section<'t> {
         if !matches!(item.node.value, Value::Table(_)) {
             reader.refuse_type(item, "a table");
         }
-        Self { entries: item.node.entries(), is_word: false, ..Self::empty(item) }
+        Self {
+            entries: item.node.entries(),
+            is_word: false,
+            ..Self::empty(item)
+        }
     }
 
     /// The table that `item` would be, without any key.
     pub fn empty(item: &Item<'_>) -> Self {
         let is_word = matches!(item.node.value, Value::Text(_));
-        Self { place: Some(item.node.place.clone()), is_word, ..Self::absent(item.path.clone()) }
+        Self {
+            place: Some(item.node.place.clone()),
+            is_word,
+            ..Self::absent(item.path.clone())
+        }
     }
 
     pub fn get(&mut self, reader: &mut SettingsReader<'_>, key: &'static str) -> Option<Item<'t>> {
@@ -249,11 +283,16 @@ impl<'t> Section<'t> {
 
     /// Makes these keys known without reading them.
     pub fn allow(&mut self, keys: impl Iterator<Item = &'static str>) {
-        self.known.extend(keys.filter(|key| !self.known.contains(key)).collect::<Vec<_>>());
+        self.known.extend(
+            keys.filter(|key| !self.known.contains(key))
+                .collect::<Vec<_>>(),
+        );
     }
 
     pub(super) fn unknown(&self) -> impl Iterator<Item = &'t Entry> {
-        self.entries.iter().filter(|entry| !self.known.contains(&&*entry.key))
+        self.entries
+            .iter()
+            .filter(|entry| !self.known.contains(&&*entry.key))
     }
 
     /// Reports unknown keys.
@@ -275,7 +314,10 @@ impl<'t> Section<'t> {
 pub fn enter<'t>(reader: &mut SettingsReader<'_>, path: String, entry: &'t Entry) -> Item<'t> {
     let places = (entry.key_place.clone(), entry.node.place.clone());
     reader.places.insert(path.clone(), places);
-    Item { path, node: &entry.node }
+    Item {
+        path,
+        node: &entry.node,
+    }
 }
 
 /// A list of tables.
@@ -287,7 +329,9 @@ pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<
     };
     let items = nodes.iter().enumerate().map(|(index, node)| {
         let path = join(&item.path, &index.to_string());
-        reader.places.insert(path.clone(), (node.place.clone(), node.place.clone()));
+        reader
+            .places
+            .insert(path.clone(), (node.place.clone(), node.place.clone()));
         Item { path, node }
     });
     Some(items.collect())
@@ -295,11 +339,17 @@ pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<
 
 /// Appends a key to a dotted path.
 pub fn join(path: &str, key: &str) -> String {
-    let dot = if path.is_empty() || key.is_empty() { "" } else { "." };
+    let dot = if path.is_empty() || key.is_empty() {
+        ""
+    } else {
+        "."
+    };
     format!("{path}{dot}{key}")
 }
 
 /// Whether a dotted path is `outer`, or lies below it.
 pub fn covers(outer: &str, inner: &str) -> bool {
-    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    inner
+        .strip_prefix(outer)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

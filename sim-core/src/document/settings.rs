@@ -43,8 +43,21 @@ pub struct KeyDescription {
 impl KeyDescription {
     /// Returns the key as the list of keys shows it.
     pub fn key(&'static self) -> Key {
-        let Self { path, unit, default, range, meaning, .. } = self;
-        Key { path, unit, default, range, meaning }
+        let Self {
+            path,
+            unit,
+            default,
+            range,
+            meaning,
+            ..
+        } = self;
+        Key {
+            path,
+            unit,
+            default,
+            range,
+            meaning,
+        }
     }
 }
 
@@ -323,7 +336,14 @@ impl Keys<'_, '_, '_> {
         kind: &dyn Kind<T>,
         default: &dyn Fn() -> T,
     ) {
-        self.any_key([key, meaning, text], &mut TypedKey { value, kind, default });
+        self.any_key(
+            [key, meaning, text],
+            &mut TypedKey {
+                value,
+                kind,
+                default,
+            },
+        );
     }
 
     /// The same for all types: a copy for each would be a tenth of the program.
@@ -367,7 +387,16 @@ impl Keys<'_, '_, '_> {
                 };
                 let path = join(path, key).leak();
                 let meaning = meaning.trim();
-                typed.list(Key { path, unit: "", default, range: "", meaning }, keys);
+                typed.list(
+                    Key {
+                        path,
+                        unit: "",
+                        default,
+                        range: "",
+                        meaning,
+                    },
+                    keys,
+                );
             }
         }
     }

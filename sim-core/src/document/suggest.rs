@@ -6,7 +6,12 @@ const PART_MIN: usize = 4;
 /// The word of `known` nearest to `word`, if the edit distance is at most a third of the longer word (at least 1); else
 /// the shortest one that contains `word`. The first of equally good words wins.
 pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
-    let word: String = word.chars().take(64).collect::<String>().to_lowercase().replace('-', "_");
+    let word: String = word
+        .chars()
+        .take(64)
+        .collect::<String>()
+        .to_lowercase()
+        .replace('-', "_");
     let near = known
         .iter()
         .map(|candidate| (strsim::osa_distance(&word, candidate), *candidate))
@@ -17,7 +22,13 @@ pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate);
     let has_part = |known: &&&str| word.len() >= PART_MIN && known.contains(&word);
-    near.or_else(|| known.iter().filter(has_part).min_by_key(|known| known.len()).copied())
+    near.or_else(|| {
+        known
+            .iter()
+            .filter(has_part)
+            .min_by_key(|known| known.len())
+            .copied()
+    })
 }
 
 /// The question for the nearest value, if there is one.

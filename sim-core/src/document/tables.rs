@@ -5,7 +5,12 @@ use toml::{Table, Value};
 
 /// Gives a dotted key a value in TOML. Tables are joined.
 pub fn set(settings: &mut Table, key: &str, value: &str) {
-    lay(settings, format!("{key} = {value}").parse().expect("the value is TOML"));
+    lay(
+        settings,
+        format!("{key} = {value}")
+            .parse()
+            .expect("the value is TOML"),
+    );
 }
 
 /// Lays the values of a table over another one, tables over tables.
@@ -42,5 +47,7 @@ pub fn take(settings: &mut Table, path: &str) -> Option<Value> {
 pub fn built_in<T: DeserializeOwned>(text: &str, name: &str) -> Vec<T> {
     let mut file: Table = text.parse().expect("a built-in file is TOML");
     let tables = file.remove(name).expect("a built-in file has its tables");
-    tables.try_into().expect("a built-in table has the expected keys")
+    tables
+        .try_into()
+        .expect("a built-in table has the expected keys")
 }

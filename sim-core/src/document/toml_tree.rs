@@ -68,7 +68,11 @@ impl fmt::Display for Value {
             Self::Flag(flag) => flag.fmt(f),
             Self::Whole(None) | Self::Other => f.write_str("?"),
             Self::List(items) => {
-                write!(f, "[{}]", joined(items.iter().map(|i| i.value.to_string()).collect()))
+                write!(
+                    f,
+                    "[{}]",
+                    joined(items.iter().map(|i| i.value.to_string()).collect())
+                )
             }
             Self::Table(entries) => {
                 let entry =
@@ -93,7 +97,11 @@ pub fn quoted(text: &str) -> String {
 pub fn name(key: &str) -> Cow<'_, str> {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
     let needs_none = !key.is_empty() && key.chars().all(is_bare);
-    if needs_none { key.into() } else { quoted(key).into() }
+    if needs_none {
+        key.into()
+    } else {
+        quoted(key).into()
+    }
 }
 
 impl Node {
@@ -104,25 +112,35 @@ impl Node {
 
     /// None if this is no table.
     pub fn entries(&self) -> &[Entry] {
-        if let Value::Table(entries) = &self.value { entries } else { &[] }
+        if let Value::Table(entries) = &self.value {
+            entries
+        } else {
+            &[]
+        }
     }
 
     /// The value of a key; `None` also if this is no table.
     pub fn get(&self, key: &str) -> Option<&Self> {
-        self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.node)
+        self.entries()
+            .iter()
+            .find(|entry| entry.key == key)
+            .map(|entry| &entry.node)
     }
 
     pub fn entry_mut(&mut self, key: &str) -> Option<&mut Entry> {
-        let Value::Table(entries) = &mut self.value else { return None };
+        let Value::Table(entries) = &mut self.value else {
+            return None;
+        };
         entries.iter_mut().find(|entry| entry.key == key)
     }
 
     /// The value at a dotted path, in which elements of lists have numbers.
     pub fn at(&self, path: &str) -> Option<&Self> {
-        path.split('.').try_fold(self, |node, key| match &node.value {
-            Value::List(items) => items.get(key.parse::<usize>().ok()?),
-            _ => node.get(key),
-        })
+        path.split('.')
+            .try_fold(self, |node, key| match &node.value {
+                Value::List(items) => items.get(key.parse::<usize>().ok()?),
+                _ => node.get(key),
+            })
     }
 
     pub fn has(&self, path: &str) -> bool {
@@ -144,12 +162,20 @@ pub fn parse_file(text: &str, which: Text) -> Result<Node, Vec<ConfigError>> {
     let (table, errors) = DeTable::parse_recoverable(text);
     if !errors.is_empty() {
         let errors = errors.iter().take(SYNTAX_ERRORS_MAX);
-        let mut errors: Vec<_> = errors.map(|error| syntax_error(error, text, which)).collect();
+        let mut errors: Vec<_> = errors
+            .map(|error| syntax_error(error, text, which))
+            .collect();
         errors.dedup();
         return Err(errors);
     }
-    let place = Place { text: which, span: 0..0 };
-    Ok(Node { place, value: Value::Table(entries(table.get_ref(), which, 0, DEPTH_MAX)) })
+    let place = Place {
+        text: which,
+        span: 0..0,
+    };
+    Ok(Node {
+        place,
+        value: Value::Table(entries(table.get_ref(), which, 0, DEPTH_MAX)),
+    })
 }
 
 /// Parses the value of an override; a value that is not TOML is a text, unless it begins like a list or a table.
@@ -161,27 +187,46 @@ pub fn parse_override(value: &str, text: Text, offset: usize) -> Result<Node, St
         }
         Err(_) => {
             let span = offset..offset + value.len();
-            Ok(Node { place: Place { text, span }, value: Value::Text(value.to_owned()) })
+            Ok(Node {
+                place: Place { text, span },
+                value: Value::Text(value.to_owned()),
+            })
         }
     }
 }
 
 fn syntax_error(error: &toml::de::Error, text: &str, which: Text) -> ConfigError {
-    let span = error.span().map(|span| span.start.min(text.len())..span.end.min(text.len()));
-    let origin = if which == Text::Overlay { Origin::Overlay } else { Origin::File };
+    let span = error
+        .span()
+        .map(|span| span.start.min(text.len())..span.end.min(text.len()));
+    let origin = if which == Text::Overlay {
+        Origin::Overlay
+    } else {
+        Origin::File
+    };
     let error = ConfigError::new("", format!("not TOML: {}", error.message()));
     // A table of a key that has a value, as `policy = "nginx"` and `[policy.nginx]`.
-    let key = span.clone().filter(|_| error.problem.contains("cannot extend value"));
+    let key = span
+        .clone()
+        .filter(|_| error.problem.contains("cannot extend value"));
     let fix = key.map(|key| {
         let key = &text[key];
         let sets = |line: &str| {
-            line.strip_prefix(key).is_some_and(|rest| rest.trim_start().starts_with('='))
+            line.strip_prefix(key)
+                .is_some_and(|rest| rest.trim_start().starts_with('='))
         };
-        let line =
-            text.lines().position(sets).map_or(String::new(), |at| format!(" in line {}", at + 1));
+        let line = text
+            .lines()
+            .position(sets)
+            .map_or(String::new(), |at| format!(" in line {}", at + 1));
         format!("`{key}` has a value{line}: delete that, and keep this table")
     });
-    ConfigError { origin, span, fix, ..error }
+    ConfigError {
+        origin,
+        span,
+        fix,
+        ..error
+    }
 }
 
 /// Text as terminals may get it: other control characters give them orders.
@@ -214,9 +259,11 @@ fn node(value: &Spanned<DeValue<'_>>, text: Text, offset: usize, depth: usize) -
         DeValue::Boolean(flag) => Value::Flag(*flag),
         DeValue::Datetime(_) => Value::Other,
         DeValue::Array(_) | DeValue::Table(_) if depth == 0 => Value::Other,
-        DeValue::Array(list) => {
-            Value::List(list.iter().map(|item| node(item, text, offset, below)).collect())
-        }
+        DeValue::Array(list) => Value::List(
+            list.iter()
+                .map(|item| node(item, text, offset, below))
+                .collect(),
+        ),
         DeValue::Table(table) => Value::Table(entries(table, text, offset, below)),
     };
     Node { place, value }
@@ -224,7 +271,10 @@ fn node(value: &Spanned<DeValue<'_>>, text: Text, offset: usize, depth: usize) -
 
 fn place<T>(spanned: &Spanned<T>, text: Text, offset: usize) -> Place {
     let span = spanned.span();
-    Place { text, span: span.start + offset..span.end + offset }
+    Place {
+        text,
+        span: span.start + offset..span.end + offset,
+    }
 }
 
 #[cfg(test)]
@@ -250,7 +300,13 @@ mod tests {
     fn a_value_and_a_table_of_one_key_are_one_error() {
         let text = "a = 1\npolicy = \"nginx\"\n[policy.nginx]\n";
         let errors = parse_file(text, Text::File).expect_err("an error");
-        let fixes: Vec<_> = errors.into_iter().map(|error| error.fix.unwrap_or_default()).collect();
-        assert_eq!(fixes, ["`policy` has a value in line 2: delete that, and keep this table"]);
+        let fixes: Vec<_> = errors
+            .into_iter()
+            .map(|error| error.fix.unwrap_or_default())
+            .collect();
+        assert_eq!(
+            fixes,
+            ["`policy` has a value in line 2: delete that, and keep this table"]
+        );
     }
 }

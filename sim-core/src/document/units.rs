@@ -26,7 +26,11 @@ pub fn parse_duration(text: &str) -> Result<Nanos, String> {
     if text.starts_with('-') {
         return Err("a duration cannot be negative".into());
     }
-    if !text.is_empty() && text.chars().all(|c| c.is_ascii_digit() || matches!(c, '.' | '_')) {
+    if !text.is_empty()
+        && text
+            .chars()
+            .all(|c| c.is_ascii_digit() || matches!(c, '.' | '_'))
+    {
         return Err("the unit is missing".into());
     }
     let duration = humantime::parse_duration(text).map_err(|error| match error {
@@ -50,7 +54,10 @@ pub fn format_duration(ns: Nanos) -> String {
     [(SECOND, "s"), (MILLISECOND, "ms"), (MICROSECOND, "us")]
         .into_iter()
         .find(|(unit, _)| ns > 0 && ns.is_multiple_of(*unit))
-        .map_or_else(|| format!("{ns}ns"), |(unit, name)| format!("{}{name}", ns / unit))
+        .map_or_else(
+            || format!("{ns}ns"),
+            |(unit, name)| format!("{}{name}", ns / unit),
+        )
 }
 
 /// Parses `"1000/s"` or `"70%"`. The number is finite and above 0.
@@ -75,8 +82,14 @@ pub fn parse_rate(text: &str) -> Result<RawRate, String> {
 
 fn parse_positive(text: &str) -> Result<f64, String> {
     let text = text.trim().replace('_', "");
-    let number: f64 = text.parse().map_err(|_| format!("`{text}` is not a number"))?;
-    if number.is_finite() && number > 0.0 { Ok(number) } else { Err("must be above 0".into()) }
+    let number: f64 = text
+        .parse()
+        .map_err(|_| format!("`{text}` is not a number"))?;
+    if number.is_finite() && number > 0.0 {
+        Ok(number)
+    } else {
+        Err("must be above 0".into())
+    }
 }
 
 /// Parses `"0..5"` (5 excluded).

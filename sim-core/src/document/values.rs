@@ -68,7 +68,10 @@ pub fn refuse_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, whom: &str, 
             0 => String::new(),
             _ => format!("\"0..{number}\" for {number} of them, "),
         };
-        format!("write {count}\"{number}..{}\" for number {number}", u64::from(number) + 1)
+        format!(
+            "write {count}\"{number}..{}\" for number {number}",
+            u64::from(number) + 1
+        )
     });
 }
 

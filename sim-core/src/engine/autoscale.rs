@@ -40,12 +40,17 @@ pub struct Autoscaler {
 /// the load of the `seen` ones, in percent of one server; `down` ones give no figures.
 pub fn desired(rules: &Autoscale, servers: u32, seen: u32, down: u32, busy: u64) -> u32 {
     let target = u64::from(rules.target_percent);
-    let Some(mean) = busy.checked_div(seen.into()) else { return servers };
+    let Some(mean) = busy.checked_div(seen.into()) else {
+        return servers;
+    };
     let grows = mean > target;
     // On the way up, the others count as idle; on the way down, those that are down as busy. That may not turn the
     // direction.
-    let (busy, counted) =
-        if grows { (busy, servers) } else { (busy + 100 * u64::from(down), seen + down) };
+    let (busy, counted) = if grows {
+        (busy, servers)
+    } else {
+        (busy + 100 * u64::from(down), seen + down)
+    };
     let (usage, counted) = (busy / u64::from(counted), u64::from(counted));
     let is_near = usage.abs_diff(target) * 1_000_000 <= target * u64::from(rules.tolerance_ppm);
     if is_near || grows != (usage > target) {
@@ -76,7 +81,9 @@ impl Autoscaler {
 
     /// The next quantum in which it does anything.
     pub fn next_due(&self) -> u64 {
-        self.agenda.first_key_value().map_or(self.next, |(&(quantum, _), _)| quantum.min(self.next))
+        self.agenda
+            .first_key_value()
+            .map_or(self.next, |(&(quantum, _), _)| quantum.min(self.next))
     }
 
     /// The changes of a quantum. `busy_ns` is the busy time of all slots of a server since the run began; `None`: it is
@@ -94,7 +101,12 @@ impl Autoscaler {
         }
         let later = self.agenda.split_off(&(quantum + 1, 0));
         let due = std::mem::replace(&mut self.agenda, later).into_iter();
-        let planned = |((quantum, id), change)| Planned { quantum, first: id, end: id + 1, change };
+        let planned = |((quantum, id), change)| Planned {
+            quantum,
+            first: id,
+            end: id + 1,
+            change,
+        };
         due.map(planned).collect()
     }
 
@@ -116,12 +128,18 @@ impl Autoscaler {
         let [seen, down] = [seen, down].map(|servers| servers.len() as u32);
         let asked = desired(&self.group.rules, servers, seen, down, busy);
         self.asked.push_back((quantum, asked));
-        let Autoscale { up, down_after_ns, .. } = self.group.rules;
+        let Autoscale {
+            up, down_after_ns, ..
+        } = self.group.rules;
         let up_after = self.ticks.quantum_from(up.map_or(0, |up| up.after_ns));
         let down_after = self.ticks.quantum_from(down_after_ns);
-        self.asked.retain(|&(at, _)| at + up_after.max(down_after) >= quantum);
+        self.asked
+            .retain(|&(at, _)| at + up_after.max(down_after) >= quantum);
         let within = |time: u64| {
-            let recent = self.asked.iter().filter(move |&&(at, _)| at + time >= quantum);
+            let recent = self
+                .asked
+                .iter()
+                .filter(move |&&(at, _)| at + time >= quantum);
             recent.map(|&(_, asked)| asked)
         };
         // On the way down the highest number of late counts, on the way up the lowest.
@@ -135,17 +153,27 @@ impl Autoscaler {
                 let before = servers.saturating_sub(self.added.iter().map(|added| added.1).sum());
                 let share = u64::from(before) * u64::from(up.share_percent);
                 let most = before + up.servers.max(share.div_ceil(100) as u32);
-                if lowest > servers { lowest.min(most.max(servers)) } else { highest.min(servers) }
+                if lowest > servers {
+                    lowest.min(most.max(servers))
+                } else {
+                    highest.min(servers)
+                }
             }
         };
         let size = size.clamp(self.group.min, self.group.rules.max);
-        self.added.extend((size > servers).then(|| (quantum, size - servers)));
+        self.added
+            .extend((size > servers).then(|| (quantum, size - servers)));
         size
     }
 
     /// Takes out a server that is down, else the newest. Returns since when it has taken requests, and its id.
     fn take_one(&mut self, quantum: u64) -> Option<(u64, u32)> {
-        let Self { since, group, busy_ns, .. } = self;
+        let Self {
+            since,
+            group,
+            busy_ns,
+            ..
+        } = self;
         let is_down = |&place: &usize| since[place] < quantum && busy_ns[1][place].is_none();
         let Some(down) = (0..since.len()).rfind(is_down) else {
             return Some((since.pop()?, group.ids[since.len()]));
@@ -160,7 +188,9 @@ impl Autoscaler {
 
     fn resize(&mut self, quantum: u64, size: u32) {
         while self.since.len() > size as usize {
-            let Some((since, id)) = self.take_one(quantum) else { return };
+            let Some((since, id)) = self.take_one(quantum) else {
+                return;
+            };
             // It has not joined yet.
             if since >= quantum {
                 self.agenda.remove(&(since, id));
@@ -173,7 +203,12 @@ impl Autoscaler {
         while self.since.len() < size as usize {
             let id = self.group.ids[self.since.len()];
             // The last server with this id may still have to close.
-            let closes = self.agenda.keys().filter(|key| key.1 == id).map(|key| key.0 + 1).max();
+            let closes = self
+                .agenda
+                .keys()
+                .filter(|key| key.1 == id)
+                .map(|key| key.0 + 1)
+                .max();
             let start = self.ticks.quantum_from(self.group.rules.start_ns);
             let since = (quantum + start).max(closes.unwrap_or(0));
             self.agenda.insert((since, id), Change::Join);
@@ -233,7 +268,10 @@ mod tests {
             let quantum = autoscaler.next_due();
             autoscaler.advance(quantum, |id| (id != 1).then_some(0))
         });
-        let changes: Vec<_> = changes.iter().map(|change| (change.first, change.change)).collect();
+        let changes: Vec<_> = changes
+            .iter()
+            .map(|change| (change.first, change.change))
+            .collect();
         assert_eq!(changes, [(1, Change::Leave)]);
     }
 

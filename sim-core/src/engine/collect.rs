@@ -42,16 +42,28 @@ pub fn add_node(
     let [mut total, measured] = counters.counts;
     total.add(&measured);
     assert!(total.is_conserved(), "requests lost count: {total:?}");
-    assert!(measured.is_conserved(), "measured requests lost count: {measured:?}");
+    assert!(
+        measured.is_conserved(),
+        "measured requests lost count: {measured:?}"
+    );
     let latency_sum_ns = counters.latency_sum_ns[1];
-    result.nodes.push(NodeResult { measured, total, latency_sum_ns, detection, ..counters.result });
+    result.nodes.push(NodeResult {
+        measured,
+        total,
+        latency_sum_ns,
+        detection,
+        ..counters.result
+    });
 }
 
 /// The time from each node crash until another node first suspects it through its own probes [ns].
 /// Crashes that nobody detected before the node recovered are left out.
 fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
-    let mut suspicions: Vec<(u32, Nanos)> =
-        nodes.iter().flat_map(|node| &node.suspicions).copied().collect();
+    let mut suspicions: Vec<(u32, Nanos)> = nodes
+        .iter()
+        .flat_map(|node| &node.suspicions)
+        .copied()
+        .collect();
     suspicions.sort_unstable();
     let changes = &setup.plan.nodes;
     let mut first_ns = Vec::new();
@@ -62,10 +74,14 @@ fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
         let at_ns = crash.quantum * setup.ticks.quantum_ns;
         for node in crash.first..crash.end {
             let later = changes[place + 1..].iter();
-            let next = later.clone().find(|next| (next.first..next.end).contains(&node));
+            let next = later
+                .clone()
+                .find(|next| (next.first..next.end).contains(&node));
             let end_ns = next.map_or(Nanos::MAX, |next| next.quantum * setup.ticks.quantum_ns);
             let from = suspicions.partition_point(|&suspicion| suspicion < (node, at_ns));
-            let first = suspicions.get(from).filter(|&&(of, ns)| of == node && ns < end_ns);
+            let first = suspicions
+                .get(from)
+                .filter(|&&(of, ns)| of == node && ns < end_ns);
             first_ns.extend(first.map(|&(_, ns)| ns - at_ns));
         }
     }
@@ -106,7 +122,11 @@ pub fn assemble(
     let servers = result.servers.iter();
     let arrived = servers.map(|s| s.admitted + s.full + s.arrived_dead + s.failed);
     let arrived: u64 = arrived.sum();
-    assert_eq!(sent, arrived + in_transit + result.cut_off, "attempts lost count");
+    assert_eq!(
+        sent,
+        arrived + in_transit + result.cut_off,
+        "attempts lost count"
+    );
     result.membership.first_suspicion_ns = first_suspicions(setup, &result.nodes);
     result
 }
@@ -125,17 +145,33 @@ pub(super) fn requests_in_transit<'a>(
         let name = |sent: &Dispatch| (sent.node, sent.request);
         for (servers, responses) in shards {
             all.extend(servers.attempts().map(name));
-            all.extend(responses.pending().map(|response| (response.node, response.request)));
+            all.extend(
+                responses
+                    .pending()
+                    .map(|response| (response.node, response.request)),
+            );
         }
-        all.extend(workers.iter().flat_map(|worker| worker.outbox.pending()).map(name));
-        all.extend(event_loop.iter().flat_map(|events| &events.sent).map(|(_, sent)| name(sent)));
+        all.extend(
+            workers
+                .iter()
+                .flat_map(|worker| worker.outbox.pending())
+                .map(name),
+        );
+        all.extend(
+            event_loop
+                .iter()
+                .flat_map(|events| &events.sent)
+                .map(|(_, sent)| name(sent)),
+        );
         all.sort_unstable();
     }
     all
 }
 
 fn take<R: Resource>(world: &mut World) -> R {
-    world.remove_resource().expect("a result is collected only once")
+    world
+        .remove_resource()
+        .expect("a result is collected only once")
 }
 
 /// Builds the result of a fleet whose run has ended. The world cannot be run afterwards.
@@ -149,17 +185,37 @@ pub fn collect(world: &mut World) -> RunResult {
     let event_loop = world.remove_resource::<EventLoop>();
     let result = &mut recorders.result;
     result.end_ns = clock.now_ns();
-    let mut in_transit = event_loop.as_ref().map_or(0, |events| events.sent.len() as u64);
-    let mut connections = vec![0; if setup.subset.is_some() { setup.servers as usize } else { 0 }];
+    let mut in_transit = event_loop
+        .as_ref()
+        .map_or(0, |events| events.sent.len() as u64);
+    let mut connections = vec![
+        0;
+        if setup.subset.is_some() {
+            setup.servers as usize
+        } else {
+            0
+        }
+    ];
     let quantum = result.end_ns / setup.ticks.quantum_ns;
     truth.advance(&setup, quantum);
-    let now = Now { setup: &setup, truth: &truth, links: &links, quantum };
+    let now = Now {
+        setup: &setup,
+        truth: &truth,
+        links: &links,
+        quantum,
+    };
     let mut shards = world.query::<(&Servers, &Responses)>();
     let sent = requests_in_transit(&setup, event_loop.as_ref(), shards.iter(world), &workers);
     let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthRules, &View)>();
     for (id, (counters, in_flight, mut health, view)) in (0..).zip(query.iter_mut(world)) {
         let left = in_flight.arrivals(to_node(&sent, id, |sent| sent.0));
-        for ClientRequest { arrived_ns, demand, client, .. } in in_flight.kept() {
+        for ClientRequest {
+            arrived_ns,
+            demand,
+            client,
+            ..
+        } in in_flight.kept()
+        {
             workers[0].kinds.record(
                 &setup,
                 (demand, client),
@@ -167,7 +223,9 @@ pub fn collect(world: &mut World) -> RunResult {
                 Outcome::InFlight,
             );
             if setup.parts.counts_tokens() && setup.window().contains(&arrived_ns) {
-                workers[0].tokens.wait(&setup, demand, result.end_ns - arrived_ns);
+                workers[0]
+                    .tokens
+                    .wait(&setup, demand, result.end_ns - arrived_ns);
             }
         }
         if health.is_running {

@@ -14,9 +14,16 @@ pub fn columns<'w, 's, D>(query: Query<'w, 's, D>) -> <D::Contiguous<'w, 's> as 
 where
     D: ContiguousQueryData<Contiguous<'w, 's>: Table>,
 {
-    let mut tables = query.contiguous_iter_inner().expect("all components are stored in tables");
-    let table = tables.next().expect("a fleet has at least one shard and one node");
-    debug_assert!(tables.next().is_none(), "all entities of a kind have the same components");
+    let mut tables = query
+        .contiguous_iter_inner()
+        .expect("all components are stored in tables");
+    let table = tables
+        .next()
+        .expect("a fleet has at least one shard and one node");
+    debug_assert!(
+        tables.next().is_none(),
+        "all entities of a kind have the same components"
+    );
     table.into_columns()
 }
 
@@ -25,7 +32,9 @@ where
 pub fn for_each_row<C: Columns>(tasks: usize, columns: C, work: impl Fn(usize, C::Row) + Sync) {
     // A vector of `()` allocates nothing.
     for_each_chunk(&mut vec![(); tasks], columns, |first, chunk, ()| {
-        (first..).zip(chunk.rows()).for_each(|(index, row)| work(index, row));
+        (first..)
+            .zip(chunk.rows())
+            .for_each(|(index, row)| work(index, row));
     });
 }
 
@@ -168,10 +177,14 @@ mod tests {
         for rows in [1, 2, 7, 64] {
             for tasks in [1, 2, 3, 8] {
                 let (mut indexes, mut visits) = (vec![0; rows], vec![0; rows]);
-                for_each_row(tasks, (&mut indexes[..], &mut visits[..]), |row, (index, count)| {
-                    *index = row;
-                    *count += 1;
-                });
+                for_each_row(
+                    tasks,
+                    (&mut indexes[..], &mut visits[..]),
+                    |row, (index, count)| {
+                        *index = row;
+                        *count += 1;
+                    },
+                );
                 assert_eq!(indexes, (0..rows).collect::<Vec<_>>(), "{tasks} tasks");
                 assert_eq!(visits, vec![1; rows], "{tasks} tasks");
             }

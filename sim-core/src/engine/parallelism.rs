@@ -48,7 +48,12 @@ pub struct Parallelism {
 
 impl Parallelism {
     /// Everything runs on the calling thread.
-    pub const SINGLE_THREAD: Self = Self { shards: 1, workers: 1, min_events: 0, is_busy: true };
+    pub const SINGLE_THREAD: Self = Self {
+        shards: 1,
+        workers: 1,
+        min_events: 0,
+        is_busy: true,
+    };
 
     /// Uses as many of `max_threads` as the mean load of the scenario can keep busy. A trace
     /// without a stated rate has an unknown load and gets one thread.
@@ -61,8 +66,11 @@ impl Parallelism {
 
     /// `requests` and `heartbeats` are the mean numbers that all nodes together receive in a tick.
     fn for_load(requests: f64, heartbeats: f64, nodes: u32, max_threads: usize) -> Self {
-        let (request_weight, heartbeat_work) =
-            if nodes == 1 { (SINGLE_NODE_WEIGHT, 0.0) } else { (1.0, heartbeats * HEARTBEAT_WORK) };
+        let (request_weight, heartbeat_work) = if nodes == 1 {
+            (SINGLE_NODE_WEIGHT, 0.0)
+        } else {
+            (1.0, heartbeats * HEARTBEAT_WORK)
+        };
         let work = requests * request_weight + heartbeat_work;
         // The cast turns NaN, an unknown rate, into 0.
         let threads = ((work / MIN_REQUESTS_PER_THREAD) as usize).min(max_threads);
@@ -83,7 +91,11 @@ impl Parallelism {
     /// results do not depend on the number of threads.
     pub fn forced(setup: &Setup, threads: usize) -> Self {
         let threads = threads.max(1);
-        Self { shards: threads, workers: threads.min(setup.nodes as usize), ..Self::SINGLE_THREAD }
+        Self {
+            shards: threads,
+            workers: threads.min(setup.nodes as usize),
+            ..Self::SINGLE_THREAD
+        }
     }
 
     /// Whether any tick of the run can use more than one thread.

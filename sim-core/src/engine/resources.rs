@@ -40,7 +40,10 @@ pub const NEVER: u64 = u64::MAX;
 ///
 /// A *tick* is no longer than the shortest network delay. A *quantum* is a whole number of ticks,
 /// and the control schedule runs only in a tick that starts a quantum: on a *boundary*.
-#[expect(clippy::struct_excessive_bools, reason = "separate facts about the current tick")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "separate facts about the current tick"
+)]
 #[derive(Resource, Clone, Debug)]
 pub struct Clock {
     /// The number of the current tick, from 0.
@@ -140,7 +143,11 @@ pub struct NextDue {
 
 impl Default for NextDue {
     fn default() -> Self {
-        Self { control: NEVER, gossip: NEVER, requests: NEVER }
+        Self {
+            control: NEVER,
+            gossip: NEVER,
+            requests: NEVER,
+        }
     }
 }
 

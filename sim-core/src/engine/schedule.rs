@@ -76,8 +76,12 @@ impl Phase {
     ];
 
     /// The order of the [`Requests`] schedule.
-    pub const REQUESTS: [Self; 4] =
-        [Self::Trace, Self::Completion, Self::Failover, Self::Selection];
+    pub const REQUESTS: [Self; 4] = [
+        Self::Trace,
+        Self::Completion,
+        Self::Failover,
+        Self::Selection,
+    ];
 }
 
 /// Builds the [`Control`] schedule.
@@ -156,12 +160,20 @@ impl TickSchedules {
         let mut advance_clock = Box::new(IntoSystem::into_system(advance_clock));
         advance_clock.initialize(world);
         let setup = world.resource::<Setup>();
-        Self { control: control_schedule(setup), requests: request_schedule(setup), advance_clock }
+        Self {
+            control: control_schedule(setup),
+            requests: request_schedule(setup),
+            advance_clock,
+        }
     }
 
     /// Runs the schedules that are due in the current tick.
     pub fn run_tick(&mut self, world: &mut World) {
-        let Clock { control_is_due, requests_are_due, .. } = *world.resource();
+        let Clock {
+            control_is_due,
+            requests_are_due,
+            ..
+        } = *world.resource();
         if control_is_due {
             self.control.run(world);
         }
@@ -202,15 +214,28 @@ mod tests {
     fn build(changes: &str) -> (World, TickSchedules) {
         let scenario = fleet(changes);
         let trace = Box::new(Recorded(Vec::new().into_iter()));
-        let options = Options { trace: Some(trace), ..Options::default() };
-        let world = spawn_fleet(&scenario, Setup::new(&scenario, 0, 0), options, Driver::Schedules);
+        let options = Options {
+            trace: Some(trace),
+            ..Options::default()
+        };
+        let world = spawn_fleet(
+            &scenario,
+            Setup::new(&scenario, 0, 0),
+            options,
+            Driver::Schedules,
+        );
         let mut world = world.expect("the trace is readable");
         let schedules = TickSchedules::new(&mut world);
         (world, schedules)
     }
 
     fn count_systems(changes: &str) -> [usize; 2] {
-        let (mut world, TickSchedules { control, requests, .. }) = build(changes);
+        let (
+            mut world,
+            TickSchedules {
+                control, requests, ..
+            },
+        ) = build(changes);
         [control, requests].map(|mut schedule| {
             schedule.initialize(&mut world).expect("no ambiguity");
             schedule.systems_len()
@@ -230,12 +255,22 @@ mod tests {
     #[test]
     fn an_unordered_system_with_conflicting_access_is_an_error() {
         fn read_views(_: Query<&View>) {}
-        let (mut world, TickSchedules { control, requests, .. }) = build("nodes.count = 3");
+        let (
+            mut world,
+            TickSchedules {
+                control, requests, ..
+            },
+        ) = build("nodes.count = 3");
         for mut schedule in [control, requests] {
-            let error = schedule.add_systems(read_views).initialize(&mut world).err();
+            let error = schedule
+                .add_systems(read_views)
+                .initialize(&mut world)
+                .err();
             let is_ambiguous = matches!(
                 error,
-                Some(ScheduleBuildError::Elevated(ScheduleBuildWarning::Ambiguity(_)))
+                Some(ScheduleBuildError::Elevated(
+                    ScheduleBuildWarning::Ambiguity(_)
+                ))
             );
             assert!(is_ambiguous, "{error:?}");
         }

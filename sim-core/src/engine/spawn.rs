@@ -67,10 +67,15 @@ pub fn spawn_fleet(
     let worker = |_| worker(scenario, &setup, shard_size, options.log);
     world.insert_resource(Workers((0..parallelism.workers).map(worker).collect()));
     let mut recorders = Recorders::default();
-    recorders.frames = options.frame_ns.map(|interval_ns| FrameRecorder::new(&setup, interval_ns));
+    recorders.frames = options
+        .frame_ns
+        .map(|interval_ns| FrameRecorder::new(&setup, interval_ns));
     world.insert_resource(recorders);
     world.insert_resource(TraceFeed::new(scenario, options.trace)?);
-    world.insert_resource(ServerFaults { autoscalers: Autoscaler::all(&setup), next_change: 0 });
+    world.insert_resource(ServerFaults {
+        autoscalers: Autoscaler::all(&setup),
+        next_change: 0,
+    });
     world.insert_resource(ActualState::new(&setup));
     world.insert_resource(statuses);
     world.insert_resource(parallelism);
@@ -86,14 +91,20 @@ pub fn spawn_fleet(
 fn shard(scenario: &Scenario, setup: &Setup, first: u32, len: u32) -> ShardBundle {
     // The timing wheels cover eight mean service times plus a round trip, which is enough for
     // nearly every response. Later ones take a slower path.
-    let means_ns = scenario.servers.iter().map(|group| group.service.mean_ns() / group.speed);
+    let means_ns = scenario
+        .servers
+        .iter()
+        .map(|group| group.service.mean_ns() / group.speed);
     let service_ns = means_ns.fold(0.0, f64::max) as Nanos;
     let network_ns = 2 * scenario.network.server_node.mean_ns() as Nanos;
     let horizon = setup.ticks.tick_of(8 * service_ns + network_ns).min(4_096);
     let mut responses = Responses::new(setup.nodes, horizon);
     let needs_service_times = setup.has_active_clients || setup.workload.tokens.is_some();
     responses.services = needs_service_times.then(|| ServiceTimes::new(horizon));
-    responses.notes = setup.needs.messages().then(|| Inbox::new(setup.nodes, horizon));
+    responses.notes = setup
+        .needs
+        .messages()
+        .then(|| Inbox::new(setup.nodes, horizon));
     ShardBundle {
         servers: Servers::new(setup, first, len),
         responses,
@@ -132,11 +143,16 @@ fn node(scenario: &Scenario, setup: &Setup, statuses: &NodeStatuses, id: NodeId)
 /// The buffers of one task, with one outbox for each shard.
 fn worker(scenario: &Scenario, setup: &Setup, shard_size: u32, keeps_log: bool) -> WorkerBuffers {
     // Nearly every attempt arrives within twice the mean delay.
-    let horizon = setup.ticks.tick_of(2 * scenario.network.node_server.mean_ns() as Nanos);
+    let horizon = setup
+        .ticks
+        .tick_of(2 * scenario.network.node_server.mean_ns() as Nanos);
     let shards = setup.servers.div_ceil(shard_size) as usize;
     WorkerBuffers {
         log: keeps_log.then(Vec::new),
-        outbox: Dispatches { by_shard: vec![Wheel::new(horizon); shards], shard_size },
+        outbox: Dispatches {
+            by_shard: vec![Wheel::new(horizon); shards],
+            shard_size,
+        },
         ..WorkerBuffers::default()
     }
 }

@@ -46,7 +46,11 @@ impl Tiers {
         let caller: Vec<usize> = std::iter::once(0).chain(callers).collect();
         let node_of_caller = worlds.iter().zip(&caller).map(|(world, &caller)| {
             let setup = world.resource::<Setup>();
-            nodes_of_callers(setup.nodes, setup.zones.as_ref(), worlds[caller].resource::<Setup>())
+            nodes_of_callers(
+                setup.nodes,
+                setup.zones.as_ref(),
+                worlds[caller].resource::<Setup>(),
+            )
         });
         Self {
             hop_ns: scenario.hop_ns(),
@@ -61,7 +65,10 @@ impl Tiers {
     /// Simulates the next tick in which any tier has work. Returns false if the run has ended.
     pub fn step_schedules(&mut self, tiers: &mut [ScheduledFleet<'_>]) -> bool {
         self.start(tiers);
-        let now_ns = tiers.iter().map(Tier::next_tick_ns).fold(Nanos::MAX, Nanos::min);
+        let now_ns = tiers
+            .iter()
+            .map(Tier::next_tick_ns)
+            .fold(Nanos::MAX, Nanos::min);
         self.run_tick_at(now_ns, tiers)
     }
 
@@ -143,12 +150,21 @@ impl Tiers {
             self.calls.clear();
         }
 
-        let Some(caller) = callers.get_mut(self.caller[number]) else { return };
-        for worker in source.workers.0.iter_mut().filter(|worker| !worker.ended.is_empty()) {
+        let Some(caller) = callers.get_mut(self.caller[number]) else {
+            return;
+        };
+        for worker in source
+            .workers
+            .0
+            .iter_mut()
+            .filter(|worker| !worker.ended.is_empty())
+        {
             let mut port = caller.port();
             while let Some((at_ns, session, outcome)) = worker.ended.pop() {
-                let (at_ns, shard) =
-                    (at_ns + self.hop_ns, Servers::shard_of(port.servers, session.number));
+                let (at_ns, shard) = (
+                    at_ns + self.hop_ns,
+                    Servers::shard_of(port.servers, session.number),
+                );
                 port.servers[shard].end_call(port.setup, at_ns, session, outcome);
                 port.wake_at(at_ns);
             }
@@ -193,10 +209,24 @@ impl Port<'_> {
 
     /// Hands a call to `node`. A call without a demand cancels an earlier one.
     #[inline]
-    fn receive_call(&mut self, &Call { at_ns, caller, demand }: &Call, node: u32, hop_ns: Nanos) {
+    fn receive_call(
+        &mut self,
+        &Call {
+            at_ns,
+            caller,
+            demand,
+        }: &Call,
+        node: u32,
+        hop_ns: Nanos,
+    ) {
         if let Some(demand) = demand {
             let key = self.setup.key_of_call(demand);
-            let arrival = Arrival { at_ns, demand, key, session: caller };
+            let arrival = Arrival {
+                at_ns,
+                demand,
+                key,
+                session: caller,
+            };
             if let Some(event_loop) = &mut self.event_loop {
                 event_loop.push_call(node, arrival);
             } else {
@@ -206,11 +236,19 @@ impl Port<'_> {
             return self.wake_at(at_ns);
         }
         let at_ns = at_ns + hop_ns;
-        let timer =
-            Timer { at_ns, kind: TimerKind::HangUp, number: caller.earlier, slot: caller.number };
+        let timer = Timer {
+            at_ns,
+            kind: TimerKind::HangUp,
+            number: caller.earlier,
+            slot: caller.number,
+        };
         // If nodes can crash, the call may have failed over to any other node.
         let can_crash = !self.setup.plan.nodes.is_empty();
-        for node in if can_crash { 0..self.setup.nodes } else { node..node + 1 } {
+        for node in if can_crash {
+            0..self.setup.nodes
+        } else {
+            node..node + 1
+        } {
             self.in_flight[node as usize].timers.set(timer);
             let wakeup = &mut self.wakeups[node as usize];
             wakeup.requests_ns = wakeup.requests_ns.min(at_ns);
@@ -228,7 +266,15 @@ pub type PortParams = (
     ResMut<'static, NextDue>,
     ResMut<'static, Workers>,
     Query<'static, 'static, &'static mut Servers>,
-    Query<'static, 'static, (&'static mut Traffic, &'static mut InFlight, &'static mut NextWakeup)>,
+    Query<
+        'static,
+        'static,
+        (
+            &'static mut Traffic,
+            &'static mut InFlight,
+            &'static mut NextWakeup,
+        ),
+    >,
 );
 
 /// A fleet that its schedules run.
@@ -240,7 +286,9 @@ pub struct ScheduledFleet<'a> {
 
 impl Tier for ScheduledFleet<'_> {
     fn next_tick_ns(&self) -> Nanos {
-        self.world.resource::<Clock>().next_tick_ns(self.world.resource())
+        self.world
+            .resource::<Clock>()
+            .next_tick_ns(self.world.resource())
     }
 
     fn advance_clock(&mut self) -> bool {
@@ -252,8 +300,10 @@ impl Tier for ScheduledFleet<'_> {
     }
 
     fn port(&mut self) -> Port<'_> {
-        let (setup, next_due, workers, shards, nodes) =
-            self.port.get_mut(self.world).expect("the world has all resources");
+        let (setup, next_due, workers, shards, nodes) = self
+            .port
+            .get_mut(self.world)
+            .expect("the world has all resources");
         let (traffic, in_flight, wakeups) = columns(nodes);
         Port {
             setup: setup.into_inner(),

@@ -97,7 +97,16 @@ pub struct SignalMessage {
 impl SignalMessage {
     /// A total order of the notes of a tick: by node, time and sender.
     pub const fn order(&self) -> (u64, u64) {
-        let Self { node, offset_ns, server, number, .. } = *self;
-        ((node as u64) << 32 | offset_ns as u64, (server as u64) << 32 | number as u64)
+        let Self {
+            node,
+            offset_ns,
+            server,
+            number,
+            ..
+        } = *self;
+        (
+            (node as u64) << 32 | offset_ns as u64,
+            (server as u64) << 32 | number as u64,
+        )
     }
 }

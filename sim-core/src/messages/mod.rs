@@ -3,10 +3,13 @@
 //! A sender writes into an outbox that it or its task owns, and the receiver reads it in a later tick. So no
 //! message needs a lock. What is sent in a tick arrives in a later one: no delay is below a tick.
 
-#![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]
+#![expect(
+    clippy::inline_always,
+    reason = "a call costs 20 instructions: it saves every register"
+)]
 
-pub mod load_signal; // what servers send besides heartbeats and responses
-pub mod attempt_result; // what a policy learns about an attempt that has ended
+pub mod attempt_result;
+pub mod load_signal; // what servers send besides heartbeats and responses // what a policy learns about an attempt that has ended
 
 use std::sync::OnceLock;
 
@@ -66,7 +69,14 @@ impl Dispatch {
             Message::Probe => (PROBE, 0),
             Message::Check(delay_ns) => (CHECK, delay_ns),
         };
-        Self { offset_ns, server, node, attempt, request, demand }
+        Self {
+            offset_ns,
+            server,
+            node,
+            attempt,
+            request,
+            demand,
+        }
     }
 
     #[inline]
@@ -75,14 +85,20 @@ impl Dispatch {
             CANCEL => Message::Cancel,
             PROBE => Message::Probe,
             CHECK => Message::Check(self.demand),
-            request => Message::Attempt { request, demand: self.demand },
+            request => Message::Attempt {
+                request,
+                demand: self.demand,
+            },
         }
     }
 
     #[inline]
     pub fn precedes(&self, other: &Self) -> bool {
         let order = |sent: &Self| (sent.offset_ns, sent.node, sent.attempt);
-        order(self).cmp(&order(other)).then_with(|| self.message().cmp(&other.message())).is_lt()
+        order(self)
+            .cmp(&order(other))
+            .then_with(|| self.message().cmp(&other.message()))
+            .is_lt()
     }
 
     pub const fn is_attempt(&self) -> bool {
@@ -195,7 +211,14 @@ impl Report {
     pub fn order(&self) -> (u32, u32, u32, [u16; 3], Stage, u32) {
         let values = [self.load, self.active, self.capacity];
         let latency = self.latency_ns.to_bits();
-        (self.server, self.version, self.sent_quantum, values, self.stage, latency)
+        (
+            self.server,
+            self.version,
+            self.sent_quantum,
+            values,
+            self.stage,
+            latency,
+        )
     }
 }
 
@@ -220,13 +243,20 @@ pub struct Dispatches {
 impl Dispatches {
     #[inline(always)]
     pub fn push(&mut self, tick: u64, dispatch: Dispatch) {
-        let shard = if self.by_shard.len() == 1 { 0 } else { dispatch.server / self.shard_size };
+        let shard = if self.by_shard.len() == 1 {
+            0
+        } else {
+            dispatch.server / self.shard_size
+        };
         self.by_shard[shard as usize].push(tick, dispatch);
     }
 
     /// Attempts on their way.
     pub fn pending(&self) -> impl Iterator<Item = &Dispatch> {
-        self.by_shard.iter().flat_map(Wheel::iter).filter(|sent| sent.is_attempt())
+        self.by_shard
+            .iter()
+            .flat_map(Wheel::iter)
+            .filter(|sent| sent.is_attempt())
     }
 }
 
@@ -239,7 +269,10 @@ pub struct Mailbox<T> {
 
 impl<T: Copy + Default> Mailbox<T> {
     pub fn new(horizon: u64) -> Self {
-        Self { pending: Wheel::new(horizon), due: Vec::new() }
+        Self {
+            pending: Wheel::new(horizon),
+            due: Vec::new(),
+        }
     }
 
     /// Starts a tick: what is pushed from now on arrives later.
@@ -280,12 +313,20 @@ pub struct ServiceTimes {
 
 impl ServiceTimes {
     pub fn new(horizon: u64) -> Self {
-        Self { mail: Mailbox::new(horizon), sorted: OnceLock::new() }
+        Self {
+            mail: Mailbox::new(horizon),
+            sorted: OnceLock::new(),
+        }
     }
 
     fn of(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
         let Self { mail, sorted } = self;
-        if let Some(found) = mail.pending.present().iter().find(|own| own.0 == (node, attempt)) {
+        if let Some(found) = mail
+            .pending
+            .present()
+            .iter()
+            .find(|own| own.0 == (node, attempt))
+        {
             return Some(found.1);
         }
         let sorted = sorted.get_or_init(|| {
@@ -325,13 +366,21 @@ pub struct Inbox<T> {
 
 impl<T: Copy + Default> Inbox<T> {
     pub fn new(nodes: u32, horizon: u64) -> Self {
-        Self { pending: Wheel::new(horizon), due: Sorter::default(), nodes }
+        Self {
+            pending: Wheel::new(horizon),
+            due: Sorter::default(),
+            nodes,
+        }
     }
 
     /// Starts a tick: sorts what arrives in it by `less`. `key`: the node, then the offset from the highest of 32 bits on.
     #[inline]
     fn open(&mut self, tick: u64, key: impl Fn(&T) -> u64, less: impl Fn(&T, &T) -> bool) {
-        let Self { pending, due, nodes } = self;
+        let Self {
+            pending,
+            due,
+            nodes,
+        } = self;
         pending.advance(tick);
         if !pending.has(tick) {
             due.clear();
@@ -344,7 +393,12 @@ impl<T: Copy + Default> Inbox<T> {
         let offset_bits = (usize::BITS - len.leading_zeros()).saturating_sub(node_bits);
         let shift = 32 - offset_bits;
         let buckets = (*nodes as usize) << offset_bits;
-        due.sort_into((inbox, len), buckets, |message| (key(message) >> shift) as usize, less);
+        due.sort_into(
+            (inbox, len),
+            buckets,
+            |message| (key(message) >> shift) as usize,
+            less,
+        );
         pending.clear(tick);
         pending.advance(tick + 1);
     }
@@ -352,12 +406,20 @@ impl<T: Copy + Default> Inbox<T> {
 
 impl Responses {
     pub fn new(nodes: u32, horizon: u64) -> Self {
-        Self { answers: Inbox::new(nodes, horizon), services: None, notes: None }
+        Self {
+            answers: Inbox::new(nodes, horizon),
+            services: None,
+            notes: None,
+        }
     }
 
     /// Starts a tick: sorts what arrives in it by node and time.
     pub fn open(&mut self, ticks: &Ticks, tick: u64) {
-        let Self { answers, services, notes } = self;
+        let Self {
+            answers,
+            services,
+            notes,
+        } = self;
         answers.open(tick, Response::key, Response::precedes);
         if let Some(notes) = notes {
             let offset = |note: &SignalMessage| note.offset_ns << ticks.offset_shift;
@@ -374,7 +436,9 @@ impl Responses {
     #[inline]
     pub fn open_for_single(&mut self, tick: u64) {
         self.answers.pending.open(tick);
-        self.services.iter_mut().for_each(|services| services.mail.pending.open(tick));
+        self.services
+            .iter_mut()
+            .for_each(|services| services.mail.pending.open(tick));
     }
 
     /// The next response of that tick.
@@ -392,10 +456,25 @@ impl Responses {
     /// Answers a message. `at_ns`: of the arrival.
     #[inline(always)]
     pub fn push(&mut self, ticks: &Ticks, to: &Dispatch, at_ns: Nanos, status: Status) {
-        let Dispatch { node, server, attempt, request, .. } = *to;
+        let Dispatch {
+            node,
+            server,
+            attempt,
+            request,
+            ..
+        } = *to;
         let (tick, offset_ns) = ticks.split(at_ns);
         let moment = ArrivalOrder::new(ticks, offset_ns, status);
-        self.answers.pending.push(tick, Response { node, moment, server, attempt, request });
+        self.answers.pending.push(
+            tick,
+            Response {
+                node,
+                moment,
+                server,
+                attempt,
+                request,
+            },
+        );
     }
 
     /// Responses on their way.
@@ -418,7 +497,10 @@ impl Responses {
                 request |= time.service_ns << 32;
             } else {
                 std::hint::cold_path();
-                services.mail.pending.push(ticks.tick_of(at_ns), ((to.node, to.attempt), time));
+                services
+                    .mail
+                    .pending
+                    .push(ticks.tick_of(at_ns), ((to.node, to.attempt), time));
             }
         }
         self.push(ticks, &Dispatch { request, ..*to }, at_ns, status);
@@ -427,7 +509,9 @@ impl Responses {
     pub fn push_note(&mut self, ticks: &Ticks, at_ns: Nanos, note: SignalMessage) {
         let (tick, offset_ns) = ticks.split(at_ns);
         if let Some(notes) = &mut self.notes {
-            notes.pending.push(tick, SignalMessage { offset_ns, ..note });
+            notes
+                .pending
+                .push(tick, SignalMessage { offset_ns, ..note });
         }
     }
 
@@ -435,12 +519,17 @@ impl Responses {
     pub fn service_time(&self, response: &Response) -> Option<ServiceTime> {
         match response.request >> 32 {
             0 => self.services.as_ref()?.of(response.node, response.attempt),
-            service_ns => Some(ServiceTime { service_ns, writing_ns: 0 }),
+            service_ns => Some(ServiceTime {
+                service_ns,
+                writing_ns: 0,
+            }),
         }
     }
 
     pub fn notes_to(&self, node: u32) -> &[SignalMessage] {
-        self.notes.as_ref().map_or(&[], |notes| to_node(notes.due.sorted(), node, |note| note.node))
+        self.notes.as_ref().map_or(&[], |notes| {
+            to_node(notes.due.sorted(), node, |note| note.node)
+        })
     }
 
     /// Responses of the present tick to one node, in order.
@@ -451,7 +540,11 @@ impl Responses {
     /// Visits the load balancers of what arrives in the present tick.
     #[inline]
     pub fn for_receivers(&self, mut visit: impl FnMut(u32)) {
-        self.answers.due.sorted().iter().for_each(|answer| visit(answer.node));
+        self.answers
+            .due
+            .sorted()
+            .iter()
+            .for_each(|answer| visit(answer.node));
         if let Some(notes) = &self.notes {
             notes.due.sorted().iter().for_each(|note| visit(note.node));
         }
@@ -459,7 +552,15 @@ impl Responses {
 
     /// The next tick in which a response or a note arrives.
     pub fn next_due(&self) -> Option<u64> {
-        let note = self.notes.as_ref().and_then(|notes| notes.pending.next_due());
-        self.answers.pending.next_due().into_iter().chain(note).min()
+        let note = self
+            .notes
+            .as_ref()
+            .and_then(|notes| notes.pending.next_due());
+        self.answers
+            .pending
+            .next_due()
+            .into_iter()
+            .chain(note)
+            .min()
     }
 }

@@ -105,9 +105,22 @@ enum Process {
 /// How the rate of a Poisson process changes with time. Rates in arrivals a ns.
 #[derive(Clone, Debug)]
 enum Rate {
-    Burst { rate: f64, peak: f64, at_ns: Nanos, end_ns: Nanos },
-    Ramp { from: f64, to: f64, over_ns: Nanos },
-    Diurnal { peak: f64, amplitude: f64, period_ns: Nanos },
+    Burst {
+        rate: f64,
+        peak: f64,
+        at_ns: Nanos,
+        end_ns: Nanos,
+    },
+    Ramp {
+        from: f64,
+        to: f64,
+        over_ns: Nanos,
+    },
+    Diurnal {
+        peak: f64,
+        amplitude: f64,
+        period_ns: Nanos,
+    },
 }
 
 impl ArrivalProcess {
@@ -127,28 +140,65 @@ impl ArrivalProcess {
             _ if split.parts(node).is_infinite() => return Self(Process::Never),
             Arrivals::Constant { rate: fleet_rate } => {
                 let next = if split.is_even() { node.into() } else { 0 };
-                return Self(Process::Constant { fleet_rate, next, split: split.clone(), node });
+                return Self(Process::Constant {
+                    fleet_rate,
+                    next,
+                    split: split.clone(),
+                    node,
+                });
             }
             // A rate that never changes; the share may.
-            Arrivals::Poisson { rate } if !split.is_even() => {
-                Rate::Ramp { from: per_ns(rate), to: per_ns(rate), over_ns: 0 }
-            }
+            Arrivals::Poisson { rate } if !split.is_even() => Rate::Ramp {
+                from: per_ns(rate),
+                to: per_ns(rate),
+                over_ns: 0,
+            },
             Arrivals::Poisson { rate } => {
                 let mean_gap_ns = 1.0 / per_ns(rate);
-                return Self(Process::Poisson { mean_gap_ns, exponential, stream, clock });
+                return Self(Process::Poisson {
+                    mean_gap_ns,
+                    exponential,
+                    stream,
+                    clock,
+                });
             }
-            Arrivals::Burst { rate, peak, at_ns, for_ns } => {
+            Arrivals::Burst {
+                rate,
+                peak,
+                at_ns,
+                for_ns,
+            } => {
                 let end_ns = at_ns.saturating_add(for_ns);
-                Rate::Burst { rate: per_ns(rate), peak: per_ns(peak), at_ns, end_ns }
+                Rate::Burst {
+                    rate: per_ns(rate),
+                    peak: per_ns(peak),
+                    at_ns,
+                    end_ns,
+                }
             }
-            Arrivals::Ramp { from, to, over_ns } => {
-                Rate::Ramp { from: per_ns(from), to: per_ns(to), over_ns }
-            }
-            Arrivals::Diurnal { mean, amplitude, period_ns } => {
-                Rate::Diurnal { peak: per_ns(mean) * (1.0 + amplitude), amplitude, period_ns }
-            }
+            Arrivals::Ramp { from, to, over_ns } => Rate::Ramp {
+                from: per_ns(from),
+                to: per_ns(to),
+                over_ns,
+            },
+            Arrivals::Diurnal {
+                mean,
+                amplitude,
+                period_ns,
+            } => Rate::Diurnal {
+                peak: per_ns(mean) * (1.0 + amplitude),
+                amplitude,
+                period_ns,
+            },
         };
-        Self(Process::Varying { rate, exponential, stream, clock, split: split.clone(), node })
+        Self(Process::Varying {
+            rate,
+            exponential,
+            stream,
+            clock,
+            split: split.clone(),
+            node,
+        })
     }
 
     /// With further arrivals at these moments.
@@ -167,7 +217,13 @@ impl ArrivalProcess {
     #[inline]
     pub fn next_ns(&mut self) -> Nanos {
         // The usual process comes first and inline; the others share one call.
-        if let Process::Poisson { mean_gap_ns, exponential, stream, clock } = &mut self.0 {
+        if let Process::Poisson {
+            mean_gap_ns,
+            exponential,
+            stream,
+            clock,
+        } = &mut self.0
+        {
             clock.advance(*mean_gap_ns * exponential.draw(stream));
             return clock.whole_ns();
         }
@@ -183,7 +239,13 @@ impl ArrivalProcess {
         limit_ns: Nanos,
         mut each: impl FnMut(Nanos),
     ) -> Nanos {
-        if let Process::Poisson { mean_gap_ns, exponential, stream, clock } = &mut self.0 {
+        if let Process::Poisson {
+            mean_gap_ns,
+            exponential,
+            stream,
+            clock,
+        } = &mut self.0
+        {
             let (mut present, mut draws) = (*clock, stream.clone());
             while next_ns < limit_ns {
                 each(next_ns);
@@ -204,7 +266,12 @@ impl ArrivalProcess {
         match &mut self.0 {
             Process::Poisson { .. } => unreachable!("drawn inline"),
             // The fleet's arrival `j` is at `(j + 1) / rate`: adding gaps would add up their errors.
-            Process::Constant { fleet_rate, next, split, node } => loop {
+            Process::Constant {
+                fleet_rate,
+                next,
+                split,
+                node,
+            } => loop {
                 let number = *next;
                 let at_ns = ((number + 1) as f64 * SECOND as f64 / *fleet_rate).round() as Nanos;
                 if split.is_even() {
@@ -219,10 +286,19 @@ impl ArrivalProcess {
                     return at_ns;
                 }
             },
-            Process::Varying { rate, exponential, stream, clock, split, node } => loop {
+            Process::Varying {
+                rate,
+                exponential,
+                stream,
+                clock,
+                split,
+                node,
+            } => loop {
                 rate.spend(exponential.draw(stream), clock);
                 let at_ns = clock.whole_ns();
-                let Some(part) = split.part_of_peak(*node, at_ns) else { return Nanos::MAX };
+                let Some(part) = split.part_of_peak(*node, at_ns) else {
+                    return Nanos::MAX;
+                };
                 let is_kept = part >= 1.0 || at_ns == Nanos::MAX || unit(stream.next_u64()) < part;
                 if rate.keeps(*clock, stream) && is_kept {
                     return at_ns;
@@ -258,7 +334,11 @@ impl Clock {
     #[inline]
     fn whole_ns(self) -> Nanos {
         let whole_ns = self.0 >> Self::FRACTION_BITS;
-        if whole_ns >> Nanos::BITS == 0 { whole_ns as Nanos } else { Nanos::MAX }
+        if whole_ns >> Nanos::BITS == 0 {
+            whole_ns as Nanos
+        } else {
+            Nanos::MAX
+        }
     }
 
     #[inline]
@@ -287,7 +367,12 @@ impl Rate {
     /// `expected` that is the next arrival: a Poisson process is a unit one in stretched time.
     fn spend(&mut self, mut expected: f64, clock: &mut Clock) {
         match self {
-            Self::Burst { rate, peak, at_ns, end_ns } => {
+            Self::Burst {
+                rate,
+                peak,
+                at_ns,
+                end_ns,
+            } => {
                 for (rate, until_ns) in [(*rate, *at_ns), (*peak, *end_ns)] {
                     if clock.whole_ns() < until_ns {
                         let left = rate * clock.until(until_ns);
@@ -323,7 +408,14 @@ impl Rate {
     /// Thinning (Lewis and Shedler 1979): `spend` takes the peak rate of a day, and an arrival is kept
     /// with probability rate / peak rate.
     fn keeps(&self, clock: Clock, stream: &mut Stream) -> bool {
-        let Self::Diurnal { amplitude, period_ns, .. } = self else { return true };
+        let Self::Diurnal {
+            amplitude,
+            period_ns,
+            ..
+        } = self
+        else {
+            return true;
+        };
         let since_midnight_ns = clock.after(clock.whole_ns() / period_ns * period_ns);
         let angle = std::f64::consts::TAU * since_midnight_ns / *period_ns as f64;
         let share_of_peak = (1.0 + amplitude * libm::sin(angle)) / (1.0 + amplitude);
@@ -339,7 +431,12 @@ impl Arrivals {
         match *self {
             Self::Nothing => 0.0,
             Self::Poisson { rate } | Self::Constant { rate } => rate,
-            Self::Burst { rate, peak, at_ns, for_ns } => {
+            Self::Burst {
+                rate,
+                peak,
+                at_ns,
+                for_ns,
+            } => {
                 let end_ns = at_ns.saturating_add(for_ns).min(duration_ns);
                 let share = end_ns.saturating_sub(at_ns) as f64 / duration;
                 rate + (peak - rate) * share
@@ -349,7 +446,11 @@ impl Arrivals {
                 let reached = from + (to - from) * climb / over_ns.max(1) as f64;
                 (0.5 * (from + reached) * climb + to * (duration - climb)) / duration
             }
-            Self::Diurnal { mean, amplitude, period_ns } => {
+            Self::Diurnal {
+                mean,
+                amplitude,
+                period_ns,
+            } => {
                 let angle = std::f64::consts::TAU * seconds(duration_ns) / seconds(period_ns);
                 mean * (1.0 + amplitude * (1.0 - libm::cos(angle)) / angle)
             }
@@ -362,24 +463,45 @@ impl Arrivals {
     pub fn peak(&self, duration_ns: Nanos) -> Option<(f64, String)> {
         let time = |from_ns: Nanos, to_ns: Nanos| {
             let [from, to] = [from_ns, to_ns].map(|ns| show(ns.min(duration_ns)));
-            if from == to { format!("at {from}") } else { format!("from {from} to {to}") }
+            if from == to {
+                format!("at {from}")
+            } else {
+                format!("from {from} to {to}")
+            }
         };
         match *self {
-            Self::Burst { rate, peak, at_ns, for_ns } if at_ns < duration_ns => {
+            Self::Burst {
+                rate,
+                peak,
+                at_ns,
+                for_ns,
+            } if at_ns < duration_ns => {
                 let burst = time(at_ns, at_ns.saturating_add(for_ns));
-                Some(if peak < rate { (rate, format!("except {burst}")) } else { (peak, burst) })
+                Some(if peak < rate {
+                    (rate, format!("except {burst}"))
+                } else {
+                    (peak, burst)
+                })
             }
             Self::Ramp { from, to, .. } if to < from => Some((from, time(0, 0))),
             Self::Ramp { from, to, over_ns } => {
                 let climbed = duration_ns.min(over_ns) as f64 / over_ns as f64;
                 Some((from + (to - from) * climbed, time(over_ns, duration_ns)))
             }
-            Self::Diurnal { mean, amplitude, period_ns } => {
+            Self::Diurnal {
+                mean,
+                amplitude,
+                period_ns,
+            } => {
                 let noon_ns = duration_ns.min(period_ns / 4);
                 let angle = std::f64::consts::TAU * noon_ns as f64 / period_ns as f64;
                 let is_once = noon_ns.saturating_add(period_ns) >= duration_ns;
                 let every = format!("every {}", show(period_ns));
-                let when = if is_once { time(noon_ns, noon_ns) } else { every };
+                let when = if is_once {
+                    time(noon_ns, noon_ns)
+                } else {
+                    every
+                };
                 Some((mean * (1.0 + amplitude * libm::sin(angle)), when))
             }
             _ => None,
@@ -435,23 +557,29 @@ mod tests {
     }
 
     fn merged(arrivals: &Arrivals, nodes: u32, until_ns: Nanos) -> Vec<Nanos> {
-        let mut all: Vec<_> =
-            (0..nodes).flat_map(|node| times(arrivals, nodes, node, until_ns)).collect();
+        let mut all: Vec<_> = (0..nodes)
+            .flat_map(|node| times(arrivals, nodes, node, until_ns))
+            .collect();
         all.sort_unstable();
         all
     }
 
     /// Expected arrivals of the fleet in `[0, t)`.
     fn integrated(arrivals: &Arrivals, t: Nanos) -> f64 {
-        if t == 0 { 0.0 } else { arrivals.mean_rate(t) * seconds(t) }
+        if t == 0 {
+            0.0
+        } else {
+            arrivals.mean_rate(t) * seconds(t)
+        }
     }
 
     /// Goal: `times` are a Poisson process with the given integrated rate. Method: in time
     /// stretched by it the gaps are exponential with mean 1, and counts in windows have the
     /// dispersion of Poisson counts. All bounds near 1e-6.
     fn assert_poisson(times: &[Nanos], until_ns: Nanos, integrated: impl Fn(Nanos) -> f64) {
-        let stretched: Vec<f64> =
-            std::iter::once(0.0).chain(times.iter().map(|&at| integrated(at))).collect();
+        let stretched: Vec<f64> = std::iter::once(0.0)
+            .chain(times.iter().map(|&at| integrated(at)))
+            .collect();
         let gaps: Vec<f64> = stretched.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert_moments(&gaps, 1.0, 1.0);
         assert_uniform(gaps.iter().map(|&gap| -libm::expm1(-gap)).collect());
@@ -462,12 +590,18 @@ mod tests {
                 let (from, to) = (until_ns * w / windows, until_ns * (w + 1) / windows);
                 let inside = times.iter().filter(|&&at| from <= at && at < to).count() as f64;
                 let expected = integrated(to) - integrated(from);
-                assert!((inside - expected).abs() < 5.8 * expected.sqrt(), "window {w}: {inside}");
+                assert!(
+                    (inside - expected).abs() < 5.8 * expected.sqrt(),
+                    "window {w}: {inside}"
+                );
                 (inside - expected).powi(2) / expected
             })
             .sum();
         // Chi-square of 100 degrees, but for a share of 1e-6.
-        assert!((45.0..185.0).contains(&dispersion), "dispersion {dispersion}");
+        assert!(
+            (45.0..185.0).contains(&dispersion),
+            "dispersion {dispersion}"
+        );
     }
 
     #[test]
@@ -475,11 +609,33 @@ mod tests {
         let (at_ns, for_ns, over_ns) = (20 * SECOND + 1, 10 * SECOND, 40 * SECOND);
         for arrivals in [
             Arrivals::Poisson { rate: 5_000.0 },
-            Arrivals::Burst { rate: 1_000.0, peak: 6_000.0, at_ns, for_ns },
-            Arrivals::Burst { rate: 6_000.0, peak: 1_000.0, at_ns, for_ns },
-            Arrivals::Ramp { from: 100.0, to: 6_000.0, over_ns },
-            Arrivals::Ramp { from: 6_000.0, to: 100.0, over_ns },
-            Arrivals::Diurnal { mean: 4_000.0, amplitude: 1.0, period_ns: 7 * SECOND },
+            Arrivals::Burst {
+                rate: 1_000.0,
+                peak: 6_000.0,
+                at_ns,
+                for_ns,
+            },
+            Arrivals::Burst {
+                rate: 6_000.0,
+                peak: 1_000.0,
+                at_ns,
+                for_ns,
+            },
+            Arrivals::Ramp {
+                from: 100.0,
+                to: 6_000.0,
+                over_ns,
+            },
+            Arrivals::Ramp {
+                from: 6_000.0,
+                to: 100.0,
+                over_ns,
+            },
+            Arrivals::Diurnal {
+                mean: 4_000.0,
+                amplitude: 1.0,
+                period_ns: 7 * SECOND,
+            },
         ] {
             let fleet = |t| integrated(&arrivals, t);
             assert_poisson(&merged(&arrivals, 3, MINUTE), MINUTE, fleet);
@@ -492,10 +648,23 @@ mod tests {
     fn no_moment_is_busier_than_the_peak() {
         let burst = |rate, peak, at| {
             let (at_ns, for_ns) = (at * SECOND, 5 * SECOND);
-            Arrivals::Burst { rate, peak, at_ns, for_ns }
+            Arrivals::Burst {
+                rate,
+                peak,
+                at_ns,
+                for_ns,
+            }
         };
-        let ramp = |from, to, over| Arrivals::Ramp { from, to, over_ns: over * SECOND };
-        let day = |s| Arrivals::Diurnal { mean: 100.0, amplitude: 0.5, period_ns: s * SECOND };
+        let ramp = |from, to, over| Arrivals::Ramp {
+            from,
+            to,
+            over_ns: over * SECOND,
+        };
+        let day = |s| Arrivals::Diurnal {
+            mean: 100.0,
+            amplitude: 0.5,
+            period_ns: s * SECOND,
+        };
         for (arrivals, when) in [
             (burst(100.0, 300.0, 12), "from 12 s to 17 s"),
             (burst(100.0, 300.0, 17), "from 17 s to 20 s"),
@@ -549,11 +718,23 @@ mod tests {
         for arrivals in [
             Arrivals::Poisson { rate: never },
             Arrivals::Constant { rate: never },
-            Arrivals::Ramp { from: never, to: never, over_ns: SECOND },
-            Arrivals::Diurnal { mean: never, amplitude: 1.0, period_ns: SECOND },
+            Arrivals::Ramp {
+                from: never,
+                to: never,
+                over_ns: SECOND,
+            },
+            Arrivals::Diurnal {
+                mean: never,
+                amplitude: 1.0,
+                period_ns: SECOND,
+            },
         ] {
             let mut process = process(&arrivals, 1, 0);
-            assert_eq!([process.next_ns(), process.next_ns()], [Nanos::MAX; 2], "{arrivals:?}");
+            assert_eq!(
+                [process.next_ns(), process.next_ns()],
+                [Nanos::MAX; 2],
+                "{arrivals:?}"
+            );
         }
     }
 }

@@ -114,12 +114,14 @@ impl ServiceDistribution {
             Self::Lognormal { moments } => moments.mean_ns,
             Self::Quantiles(percentiles) => percentiles.moments().mean_ns,
             Self::Uniform { low_ns, high_ns } => f64::midpoint(*low_ns, *high_ns),
-            Self::BoundedPareto { low_ns, high_ns, alpha } => {
-                pareto_moment(*low_ns, *high_ns, *alpha, 1.0)
-            }
-            Self::Empirical { quantiles } => {
-                pieces(quantiles).map(|(share, a, b)| share * f64::midpoint(a, b)).sum()
-            }
+            Self::BoundedPareto {
+                low_ns,
+                high_ns,
+                alpha,
+            } => pareto_moment(*low_ns, *high_ns, *alpha, 1.0),
+            Self::Empirical { quantiles } => pieces(quantiles)
+                .map(|(share, a, b)| share * f64::midpoint(a, b))
+                .sum(),
         }
     }
 
@@ -128,28 +130,45 @@ impl ServiceDistribution {
         let service = match *self {
             Self::Constant { mean_ns } => Service::Constant { mean_ns },
             Self::Exponential { mean_ns } => Service::Exponential { mean_ns },
-            Self::Uniform { low_ns, high_ns } => {
-                Service::Uniform { low_ns, width_ns: high_ns - low_ns }
-            }
-            Self::Erlang { mean_ns, shape } => {
-                Service::Erlang { phase_mean_ns: mean_ns / f64::from(shape), shape }
-            }
+            Self::Uniform { low_ns, high_ns } => Service::Uniform {
+                low_ns,
+                width_ns: high_ns - low_ns,
+            },
+            Self::Erlang { mean_ns, shape } => Service::Erlang {
+                phase_mean_ns: mean_ns / f64::from(shape),
+                shape,
+            },
             Self::Hyperexponential { mean_ns, cv } => {
                 // Balanced means: both phases contribute half of the mean (Morse 1958).
                 let square = cv * cv;
                 let short_share = 0.5 * (1.0 + ((square - 1.0).max(0.0) / (square + 1.0)).sqrt());
                 let means_ns = [short_share, 1.0 - short_share].map(|share| 0.5 * mean_ns / share);
-                Service::Hyperexponential { short_share, means_ns }
+                Service::Hyperexponential {
+                    short_share,
+                    means_ns,
+                }
             }
             Self::Lognormal { moments } => Service::Lognormal(LognormalPart::new(moments)),
             Self::Quantiles(stated) => Service::Lognormal(LognormalPart::new(stated.moments())),
-            Self::BoundedPareto { low_ns, high_ns, alpha } => {
+            Self::BoundedPareto {
+                low_ns,
+                high_ns,
+                alpha,
+            } => {
                 let (cut, exponent) = (libm::pow(low_ns / high_ns, alpha), -1.0 / alpha);
-                Service::BoundedPareto { low_ns, high_ns, cut, exponent }
+                Service::BoundedPareto {
+                    low_ns,
+                    high_ns,
+                    cut,
+                    exponent,
+                }
             }
             Self::Empirical { ref quantiles } => Service::Empirical(quantiles.clone()),
         };
-        ServiceSampler { service, exponential: Exponential::default() }
+        ServiceSampler {
+            service,
+            exponential: Exponential::default(),
+        }
     }
 }
 
@@ -162,13 +181,31 @@ pub struct ServiceSampler {
 
 #[derive(Clone, Debug)]
 enum Service {
-    Constant { mean_ns: f64 },
-    Exponential { mean_ns: f64 },
-    Uniform { low_ns: f64, width_ns: f64 },
-    Erlang { phase_mean_ns: f64, shape: u32 },
-    Hyperexponential { short_share: f64, means_ns: [f64; 2] },
+    Constant {
+        mean_ns: f64,
+    },
+    Exponential {
+        mean_ns: f64,
+    },
+    Uniform {
+        low_ns: f64,
+        width_ns: f64,
+    },
+    Erlang {
+        phase_mean_ns: f64,
+        shape: u32,
+    },
+    Hyperexponential {
+        short_share: f64,
+        means_ns: [f64; 2],
+    },
     Lognormal(LognormalPart),
-    BoundedPareto { low_ns: f64, high_ns: f64, cut: f64, exponent: f64 },
+    BoundedPareto {
+        low_ns: f64,
+        high_ns: f64,
+        cut: f64,
+        exponent: f64,
+    },
     Empirical(Vec<(f64, f64)>),
 }
 
@@ -193,7 +230,10 @@ impl ServiceSampler {
             Service::Exponential { .. } => unreachable!("sampled inline"),
             Service::Constant { mean_ns } => *mean_ns,
             Service::Uniform { low_ns, width_ns } => low_ns + width_ns * unit(demand),
-            Service::Erlang { phase_mean_ns, shape } => {
+            Service::Erlang {
+                phase_mean_ns,
+                shape,
+            } => {
                 let first = self.exponential.sample(demand, &mut more);
                 let sum = (1..*shape).fold(first, |sum, _| {
                     let bits = more();
@@ -201,19 +241,28 @@ impl ServiceSampler {
                 });
                 phase_mean_ns * sum
             }
-            Service::Hyperexponential { short_share, means_ns } => {
+            Service::Hyperexponential {
+                short_share,
+                means_ns,
+            } => {
                 let mean_ns = means_ns[usize::from(unit(more()) >= *short_share)];
                 mean_ns * self.exponential.sample(demand, &mut more)
             }
             Service::Lognormal(part) => part.sample(demand, &mut more),
-            Service::BoundedPareto { low_ns, high_ns, cut, exponent } => {
+            Service::BoundedPareto {
+                low_ns,
+                high_ns,
+                cut,
+                exponent,
+            } => {
                 let survival = cut + (1.0 - cut) * unit(demand);
                 (low_ns * libm::pow(survival, *exponent)).min(*high_ns)
             }
             Service::Empirical(quantiles) => {
                 let at = unit(demand);
-                let upper =
-                    quantiles.partition_point(|&(p, _)| p < at).clamp(1, quantiles.len() - 1);
+                let upper = quantiles
+                    .partition_point(|&(p, _)| p < at)
+                    .clamp(1, quantiles.len() - 1);
                 let ((p0, low), (p1, high)) = (quantiles[upper - 1], quantiles[upper]);
                 // A flat start at 0 would be work of no length, which no server can do.
                 (low + (high - low) * (at - p0) / (p1 - p0)).max(f64::MIN_POSITIVE)
@@ -246,7 +295,11 @@ impl LognormalPart {
     fn new(Moments { mean_ns, cv }: Moments) -> Self {
         let variance = libm::log1p(cv * cv);
         let mu = libm::log(mean_ns) - 0.5 * variance;
-        Self { mu, sigma: variance.sqrt(), normal: Normal::default() }
+        Self {
+            mu,
+            sigma: variance.sqrt(),
+            normal: Normal::default(),
+        }
     }
 
     #[inline]
@@ -266,14 +319,20 @@ fn pareto_moment(low: f64, high: f64, alpha: f64, m: f64) -> f64 {
     }
     let log_ratio = libm::log(low / high);
     let phi = |k: f64| {
-        if k == 0.0 { -log_ratio } else { -libm::expm1(k * log_ratio) / k }
+        if k == 0.0 {
+            -log_ratio
+        } else {
+            -libm::expm1(k * log_ratio) / k
+        }
     };
     libm::pow(low, m) * phi(alpha - m) / phi(alpha)
 }
 
 /// The pieces of an empirical distribution: probability, smallest and largest value of each.
 fn pieces(quantiles: &[(f64, f64)]) -> impl Iterator<Item = (f64, f64, f64)> {
-    quantiles.windows(2).map(|pair| (pair[1].0 - pair[0].0, pair[0].1, pair[1].1))
+    quantiles
+        .windows(2)
+        .map(|pair| (pair[1].0 - pair[0].0, pair[0].1, pair[1].1))
 }
 
 impl DelayDistribution {
@@ -302,16 +361,31 @@ impl DelayDistribution {
         DelaySampler(match *self {
             Self::Constant { mean_ns } => Delay::Constant(mean_ns),
             Self::Uniform { min_ns, max_ns } if min_ns == max_ns => Delay::Constant(min_ns),
-            Self::Uniform { min_ns, max_ns } => {
-                Delay::Uniform { min_ns, choices: u128::from(max_ns - min_ns) + 1 }
-            }
+            Self::Uniform { min_ns, max_ns } => Delay::Uniform {
+                min_ns,
+                choices: u128::from(max_ns - min_ns) + 1,
+            },
             Self::Exponential { mean_ns, min_ns } => {
                 let above_mean_ns = (mean_ns - min_ns) as f64;
-                Delay::Exponential { min_ns, above_mean_ns, exponential: Exponential::default() }
+                Delay::Exponential {
+                    min_ns,
+                    above_mean_ns,
+                    exponential: Exponential::default(),
+                }
             }
-            Self::Lognormal { mean_ns, cv, min_ns } => {
-                let above = Moments { mean_ns: (mean_ns - min_ns) as f64, cv };
-                Delay::Lognormal { min_ns, above: LognormalPart::new(above) }
+            Self::Lognormal {
+                mean_ns,
+                cv,
+                min_ns,
+            } => {
+                let above = Moments {
+                    mean_ns: (mean_ns - min_ns) as f64,
+                    cv,
+                };
+                Delay::Lognormal {
+                    min_ns,
+                    above: LognormalPart::new(above),
+                }
             }
         })
     }
@@ -379,9 +453,11 @@ impl DelaySampler {
             Delay::Uniform { min_ns, choices } => {
                 min_ns + ((u128::from(stream.next_u64()) * choices) >> 64) as Nanos
             }
-            Delay::Exponential { min_ns, above_mean_ns, exponential } => {
-                nanos_after(*min_ns, above_mean_ns * exponential.draw(stream))
-            }
+            Delay::Exponential {
+                min_ns,
+                above_mean_ns,
+                exponential,
+            } => nanos_after(*min_ns, above_mean_ns * exponential.draw(stream)),
             Delay::Lognormal { min_ns, above } => {
                 let bits = stream.next_u64();
                 nanos_after(*min_ns, above.sample(bits, &mut || stream.next_u64()))
@@ -395,7 +471,9 @@ impl DelaySampler {
 /// delay to a moment cannot overflow whatever a wild log-normal tail yields.
 #[inline]
 fn nanos_after(min_ns: Nanos, above_ns: f64) -> Nanos {
-    min_ns.saturating_add((above_ns + 0.5) as Nanos).min(1 << 62)
+    min_ns
+        .saturating_add((above_ns + 0.5) as Nanos)
+        .min(1 << 62)
 }
 
 #[cfg(test)]
@@ -422,9 +500,11 @@ mod tests {
                 Self::Uniform { low_ns, high_ns } => {
                     (high_ns - low_ns) / (high_ns + low_ns) / 3.0_f64.sqrt()
                 }
-                Self::BoundedPareto { low_ns, high_ns, alpha } => {
-                    from_square(pareto_moment(*low_ns, *high_ns, *alpha, 2.0))
-                }
+                Self::BoundedPareto {
+                    low_ns,
+                    high_ns,
+                    alpha,
+                } => from_square(pareto_moment(*low_ns, *high_ns, *alpha, 2.0)),
                 Self::Empirical { quantiles } => from_square(
                     pieces(quantiles)
                         .map(|(share, a, b)| share * (a * a + a * b + b * b) / 3.0)
@@ -440,11 +520,19 @@ mod tests {
     /// down in another way than the sampler does.
     fn check(distribution: &ServiceDistribution, mean_ns: f64, cv: f64, cdf: impl Fn(f64) -> f64) {
         let (found_ns, found_cv) = (distribution.mean_ns(), distribution.cv());
-        assert!((found_ns / mean_ns - 1.0).abs() < 1e-12, "{distribution:?}: mean {found_ns}");
-        assert!((found_cv - cv).abs() < 1e-9, "{distribution:?}: cv {found_cv}");
+        assert!(
+            (found_ns / mean_ns - 1.0).abs() < 1e-12,
+            "{distribution:?}: mean {found_ns}"
+        );
+        assert!(
+            (found_cv - cv).abs() < 1e-9,
+            "{distribution:?}: cv {found_cv}"
+        );
         let service = distribution.sampler();
         let mut stream = stream(21, 0, Purpose::Demand, 0);
-        let times: Vec<f64> = (0..SAMPLES).map(|_| service.sample_ns(stream.next_u64())).collect();
+        let times: Vec<f64> = (0..SAMPLES)
+            .map(|_| service.sample_ns(stream.next_u64()))
+            .collect();
         assert!(times.iter().all(|&x| x > 0.0), "{distribution:?}");
         assert_moments(&times, mean_ns, (mean_ns * cv).powi(2));
         assert_uniform(times.into_iter().map(cdf).collect());
@@ -459,36 +547,54 @@ mod tests {
     #[test]
     fn services_follow_their_laws() {
         let mean_ns = 1e7;
-        check(&ServiceDistribution::Exponential { mean_ns }, mean_ns, 1.0, |x| {
-            -libm::expm1(-x / mean_ns)
-        });
-        let uniform = ServiceDistribution::Uniform { low_ns: 5e6, high_ns: 15e6 };
+        check(
+            &ServiceDistribution::Exponential { mean_ns },
+            mean_ns,
+            1.0,
+            |x| -libm::expm1(-x / mean_ns),
+        );
+        let uniform = ServiceDistribution::Uniform {
+            low_ns: 5e6,
+            high_ns: 15e6,
+        };
         check(&uniform, mean_ns, 0.5 / 3.0_f64.sqrt(), |x| (x - 5e6) / 1e7);
         for shape in [1, 2, 4, 16] {
             let cv = 1.0 / f64::from(shape).sqrt();
-            check(&ServiceDistribution::Erlang { mean_ns, shape }, mean_ns, cv, |x| {
-                // Fewer than `shape` Poisson events by then.
-                let events = x / mean_ns * f64::from(shape);
-                let mut term = libm::exp(-events);
-                let mut fewer = 0.0;
-                for k in 1..=shape {
-                    fewer += term;
-                    term *= events / f64::from(k);
-                }
-                1.0 - fewer
-            });
+            check(
+                &ServiceDistribution::Erlang { mean_ns, shape },
+                mean_ns,
+                cv,
+                |x| {
+                    // Fewer than `shape` Poisson events by then.
+                    let events = x / mean_ns * f64::from(shape);
+                    let mut term = libm::exp(-events);
+                    let mut fewer = 0.0;
+                    for k in 1..=shape {
+                        fewer += term;
+                        term *= events / f64::from(k);
+                    }
+                    1.0 - fewer
+                },
+            );
         }
         for cv in [1.0_f64, 2.0, 5.0] {
             // The share p of short phases solves cv^2 + 1 = 1 / (2 p (1 - p)).
             let p = 0.5 + (0.25 - 0.5 / (cv * cv + 1.0)).sqrt();
             let longer = |p: f64, x: f64| p * libm::exp(-2.0 * p * x / mean_ns);
-            check(&ServiceDistribution::Hyperexponential { mean_ns, cv }, mean_ns, cv, |x| {
-                1.0 - longer(p, x) - longer(1.0 - p, x)
-            });
+            check(
+                &ServiceDistribution::Hyperexponential { mean_ns, cv },
+                mean_ns,
+                cv,
+                |x| 1.0 - longer(p, x) - longer(1.0 - p, x),
+            );
         }
         for cv in [0.1, 0.5, 2.0] {
-            let distribution = ServiceDistribution::Lognormal { moments: Moments { mean_ns, cv } };
-            check(&distribution, mean_ns, cv, |x| lognormal_cdf(x, mean_ns, cv));
+            let distribution = ServiceDistribution::Lognormal {
+                moments: Moments { mean_ns, cv },
+            };
+            check(&distribution, mean_ns, cv, |x| {
+                lognormal_cdf(x, mean_ns, cv)
+            });
         }
     }
 
@@ -497,7 +603,11 @@ mod tests {
     fn bounded_pareto_service_follows_its_law() {
         let (low_ns, high_ns) = (1e6, 1e9);
         for alpha in [0.7, 1.0, 1.0 + 1e-9, 1.5, 2.0, 3.0] {
-            let distribution = ServiceDistribution::BoundedPareto { low_ns, high_ns, alpha };
+            let distribution = ServiceDistribution::BoundedPareto {
+                low_ns,
+                high_ns,
+                alpha,
+            };
             let tail = |x: f64| libm::pow(low_ns / x, alpha);
             let cut = tail(high_ns);
             let moment = |m: f64| {
@@ -517,7 +627,9 @@ mod tests {
     #[test]
     fn empirical_service_follows_its_law() {
         let quantiles = vec![(0.0, 1e6), (0.5, 2e6), (0.99, 1e7), (1.0, 1e8)];
-        let distribution = ServiceDistribution::Empirical { quantiles: quantiles.clone() };
+        let distribution = ServiceDistribution::Empirical {
+            quantiles: quantiles.clone(),
+        };
         let mean: f64 = 0.5 * 1.5e6 + 0.49 * 6e6 + 0.01 * 5.5e7;
         // Variance of a mixture of uniforms: that inside the pieces plus that between them.
         let inside = 0.5 * 1e12 / 12.0 + 0.49 * 64e12 / 12.0 + 0.01 * 9e7 * 9e7 / 12.0;
@@ -536,19 +648,30 @@ mod tests {
         let mut stream = stream(31, 0, Purpose::NetworkOut, 0);
         let sampler = distribution.sampler();
         assert_eq!(sampler.constant_ns(), None);
-        let delays: Vec<_> = (0..SAMPLES).map(|_| sampler.sample_ns(&mut stream)).collect();
-        assert!(delays.iter().all(|&ns| ns >= distribution.min_ns()), "{distribution:?}");
+        let delays: Vec<_> = (0..SAMPLES)
+            .map(|_| sampler.sample_ns(&mut stream))
+            .collect();
+        assert!(
+            delays.iter().all(|&ns| ns >= distribution.min_ns()),
+            "{distribution:?}"
+        );
         delays
     }
 
     #[test]
     fn uniform_delays_reach_both_ends_equally_often() {
-        let delays = delays(&DelayDistribution::Uniform { min_ns: 10, max_ns: 19 });
+        let delays = delays(&DelayDistribution::Uniform {
+            min_ns: 10,
+            max_ns: 19,
+        });
         let expected = SAMPLES as f64 / 10.0;
         for value in 10..=19 {
             let count = delays.iter().filter(|&&ns| ns == value).count() as f64;
             // 1e-7 for each of 10 cells.
-            assert!((count - expected).abs() < 5.33 * (0.9 * expected).sqrt(), "{value}: {count}");
+            assert!(
+                (count - expected).abs() < 5.33 * (0.9 * expected).sqrt(),
+                "{value}: {count}"
+            );
         }
     }
 
@@ -556,15 +679,27 @@ mod tests {
     fn exponential_and_lognormal_delays_follow_their_laws() {
         let (mean_ns, min_ns) = (800_000, 500_000);
         let above = |distribution: &DelayDistribution| -> Vec<f64> {
-            delays(distribution).into_iter().map(|ns| (ns - min_ns) as f64).collect()
+            delays(distribution)
+                .into_iter()
+                .map(|ns| (ns - min_ns) as f64)
+                .collect()
         };
         let samples = above(&DelayDistribution::Exponential { mean_ns, min_ns });
         assert_moments(&samples, 3e5, 9e10);
         assert_uniform(samples.iter().map(|x| 1.0 - libm::exp(-x / 3e5)).collect());
 
-        let samples = above(&DelayDistribution::Lognormal { mean_ns, cv: 0.5, min_ns });
+        let samples = above(&DelayDistribution::Lognormal {
+            mean_ns,
+            cv: 0.5,
+            min_ns,
+        });
         assert_moments(&samples, 3e5, 0.25 * 9e10);
-        assert_uniform(samples.iter().map(|&x| lognormal_cdf(x, 3e5, 0.5)).collect());
+        assert_uniform(
+            samples
+                .iter()
+                .map(|&x| lognormal_cdf(x, 3e5, 0.5))
+                .collect(),
+        );
     }
 
     #[test]

@@ -12,9 +12,10 @@ impl DelayDistribution {
         let (least, (key, ns), word) = match *self {
             Self::Constant { mean_ns } => (("mean", mean_ns), ("mean", mean_ns), "at least"),
             Self::Uniform { min_ns, max_ns } => (("min", min_ns), ("max", max_ns), "at least"),
-            Self::Exponential { mean_ns, min_ns } | Self::Lognormal { mean_ns, min_ns, .. } => {
-                (("min", min_ns), ("mean", mean_ns), "above")
-            }
+            Self::Exponential { mean_ns, min_ns }
+            | Self::Lognormal {
+                mean_ns, min_ns, ..
+            } => (("min", min_ns), ("mean", mean_ns), "above"),
         };
         checker.below(self.word(), |checker| {
             let message = format_args!(
@@ -36,7 +37,9 @@ impl ServiceDistribution {
     pub(super) fn check(&self, checker: &mut Checker) {
         let (is_ordered, word) = match *self {
             Self::Uniform { low_ns, high_ns } => (low_ns <= high_ns, "uniform"),
-            Self::BoundedPareto { low_ns, high_ns, .. } => (low_ns < high_ns, "bounded_pareto"),
+            Self::BoundedPareto {
+                low_ns, high_ns, ..
+            } => (low_ns < high_ns, "bounded_pareto"),
             _ => return,
         };
         checker.below(word, |checker| {
@@ -59,12 +62,15 @@ settings! {
 /// Keys of a log-normal distribution: mean and cv, or median and sd.
 pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut Keys<'_, '_, '_>) {
     if let Keys::Read(reader, section) = keys
-        && ["median", "sd"].into_iter().any(|key| section.get(reader, key).is_some())
+        && ["median", "sd"]
+            .into_iter()
+            .any(|key| section.get(reader, key).is_some())
     {
         let given = ["mean", "cv"].map(|key| section.get(reader, key));
         for extra in given.iter().flatten() {
-            reader.refuse(extra, "over-determines the distribution").allowed =
-                Some("mean and cv, or median and sd".into());
+            reader
+                .refuse(extra, "over-determines the distribution")
+                .allowed = Some("mean and cv, or median and sd".into());
         }
         let stated = ["median", "sd"].map(|key| section.need(reader, key, "\"5ms\"", positive_ns));
         if let [Some(median_ns), Some(sd_ns)] = stated {
@@ -116,7 +122,9 @@ impl Percentiles {
             (2.326_347_874_040_841, self.p99_ns),
             (3.090_232_306_167_813_5, self.p999_ns),
         ];
-        all.into_iter().filter_map(|(normal, ns)| Some((normal, ns?))).collect()
+        all.into_iter()
+            .filter_map(|(normal, ns)| Some((normal, ns?)))
+            .collect()
     }
 
     /// Of the distribution with these two; NaN unless there are two that fit.
@@ -126,7 +134,14 @@ impl Percentiles {
             (Some(mean_ns), [(normal, ns)]) => {
                 let above = libm::log(ns / mean_ns);
                 let root = (normal * normal - 2.0 * above).sqrt();
-                (mean_ns, if above < 0.0 { normal + root } else { normal - root })
+                (
+                    mean_ns,
+                    if above < 0.0 {
+                        normal + root
+                    } else {
+                        normal - root
+                    },
+                )
             }
             (None, [(low, low_ns), (high, high_ns)]) => {
                 let sigma = libm::log(high_ns / low_ns) / (high - low);
@@ -134,7 +149,10 @@ impl Percentiles {
             }
             _ => (f64::NAN, f64::NAN),
         };
-        Moments { mean_ns, cv: libm::expm1(sigma * sigma).sqrt() }
+        Moments {
+            mean_ns,
+            cv: libm::expm1(sigma * sigma).sqrt(),
+        }
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -156,7 +174,10 @@ fn from_median(median_ns: f64, sd_ns: f64) -> Moments {
     let r2 = (sd_ns / median_ns) * (sd_ns / median_ns);
     // w - 1 in a form that does not cancel for a small spread.
     let w_minus_1 = 2.0 * r2 / (1.0 + (1.0 + 4.0 * r2).sqrt());
-    Moments { mean_ns: median_ns * (1.0 + w_minus_1).sqrt(), cv: w_minus_1.sqrt() }
+    Moments {
+        mean_ns: median_ns * (1.0 + w_minus_1).sqrt(),
+        cv: w_minus_1.sqrt(),
+    }
 }
 
 /// Measured quantiles: `(probability, ns)` from a CSV file. A text of several lines is the content of such a file.
@@ -165,8 +186,14 @@ pub(crate) struct Quantiles;
 impl Kind<Vec<(f64, f64)>> for Quantiles {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<(f64, f64)>> {
         let file = text(reader, item)?;
-        let read = reader.read.ok_or_else(|| "no file can be named here".to_owned());
-        let csv = if file.contains('\n') { Ok(file) } else { read.and_then(|read| read(&file)) };
+        let read = reader
+            .read
+            .ok_or_else(|| "no file can be named here".to_owned());
+        let csv = if file.contains('\n') {
+            Ok(file)
+        } else {
+            read.and_then(|read| read(&file))
+        };
         match csv.and_then(|csv| parse_quantiles(&csv)) {
             Ok(quantiles) => Some(quantiles),
             Err(problem) => {
@@ -181,22 +208,32 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
     }
 
     fn write(&self, quantiles: &mut Vec<(f64, f64)>) -> Written {
-        let rows = quantiles.iter().map(|(probability, ns)| format!("{probability:?},{ns:?}\n"));
-        Written::text(&format!("probability,value_ns\n{}", rows.collect::<String>()))
+        let rows = quantiles
+            .iter()
+            .map(|(probability, ns)| format!("{probability:?},{ns:?}\n"));
+        Written::text(&format!(
+            "probability,value_ns\n{}",
+            rows.collect::<String>()
+        ))
     }
 
     fn check(&self, quantiles: &mut Vec<(f64, f64)>, checker: &mut Checker) {
         let ends = |q: Option<&(f64, f64)>, p: f64| q.is_some_and(|q| (q.0 - p).abs() < 1e-12);
         let is_whole = ends(quantiles.first(), 0.0) && ends(quantiles.last(), 1.0);
         checker.check(is_whole, "", &[], "its probabilities must run from 0 to 1");
-        let falling = quantiles.windows(2).position(|q| !(q[0].0 < q[1].0 && q[0].1 <= q[1].1));
+        let falling = quantiles
+            .windows(2)
+            .position(|q| !(q[0].0 < q[1].0 && q[0].1 <= q[1].1));
         let message = format!(
             "its probabilities and values must increase; row {} does not",
             falling.unwrap_or_default() + 2
         );
         checker.check(falling.is_none(), "", &[], message);
         let possible = |ns: f64| (0.0..=DURATION_NS_MAX as f64).contains(&ns);
-        let mean_ns = ServiceDistribution::Empirical { quantiles: quantiles.clone() }.mean_ns();
+        let mean_ns = ServiceDistribution::Empirical {
+            quantiles: quantiles.clone(),
+        }
+        .mean_ns();
         let fine = quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
         let message = "its values must be service times: not negative, not all 0";
         checker.check(fine, "", &[], message);
@@ -209,12 +246,17 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
 
 /// Parses `probability,value_ms` lines. Whether they increase is the business of the validation.
 fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
-    let mut lines = csv.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+    let mut lines = csv
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| !line.trim().is_empty());
     let header = lines.next().map_or("", |(_, line)| line);
     let columns: Vec<&str> = header.split(',').map(str::trim).collect();
     let probability = columns.iter().position(|column| *column == "probability");
     let value = columns.iter().enumerate().find_map(|(index, column)| {
-        let unit = VALUE_UNITS.iter().find(|(suffix, _)| column.ends_with(suffix))?;
+        let unit = VALUE_UNITS
+            .iter()
+            .find(|(suffix, _)| column.ends_with(suffix))?;
         Some((index, unit.1))
     });
     let (Some(probability), Some((value, unit_ns))) = (probability, value) else {
@@ -226,7 +268,10 @@ fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
             let cell = |index: usize| -> Option<f64> { cells.get(index)?.parse().ok() };
             match (cell(probability), cell(value)) {
                 (Some(p), Some(v)) if p.is_finite() && v.is_finite() => Ok((p, v * unit_ns)),
-                _ => Err(format!("line {} of the file is not two numbers", number + 1)),
+                _ => Err(format!(
+                    "line {} of the file is not two numbers",
+                    number + 1
+                )),
             }
         })
         .collect()
@@ -238,7 +283,11 @@ mod tests {
 
     #[test]
     fn two_percentiles_become_mean_and_cv() {
-        let given = Percentiles { p50_ns: Some(42e6), p99_ns: Some(300e6), ..Default::default() };
+        let given = Percentiles {
+            p50_ns: Some(42e6),
+            p99_ns: Some(300e6),
+            ..Default::default()
+        };
         let Moments { mean_ns, cv } = given.moments();
         let sigma = libm::log1p(cv * cv).sqrt();
         let median_ns = mean_ns * libm::exp(-0.5 * sigma * sigma);
@@ -247,10 +296,20 @@ mod tests {
         let p99_ns = median_ns * libm::exp(2.326_347_874 * sigma);
         assert!((p99_ns / 300e6 - 1.0).abs() < 1e-9, "{p99_ns}");
         // The same distribution by its mean and either of them.
-        let stated = Percentiles { mean_ns: Some(mean_ns), ..given };
-        for stated in
-            [Percentiles { p50_ns: None, ..stated }, Percentiles { p99_ns: None, ..stated }]
-        {
+        let stated = Percentiles {
+            mean_ns: Some(mean_ns),
+            ..given
+        };
+        for stated in [
+            Percentiles {
+                p50_ns: None,
+                ..stated
+            },
+            Percentiles {
+                p99_ns: None,
+                ..stated
+            },
+        ] {
             assert!((stated.moments().cv / cv - 1.0).abs() < 1e-9, "{stated:?}");
         }
     }

@@ -31,9 +31,14 @@ const HOT_EXPONENT: f64 = 1.5;
 impl KeysConfig {
     /// The same keys, and one gets four in ten requests: as a file has it. `None`: one gets all.
     pub fn hot(&self) -> Option<String> {
-        let popularity =
-            Popularity::Zipf { count: self.popularity.count(), exponent: HOT_EXPONENT };
-        let mut hot = Self { popularity, ..self.clone() };
+        let popularity = Popularity::Zipf {
+            count: self.popularity.count(),
+            exponent: HOT_EXPONENT,
+        };
+        let mut hot = Self {
+            popularity,
+            ..self.clone()
+        };
         let written = Written::Table(Keys::written(|keys| hot.keys(keys)));
         (self.popularity.count() > 1).then(|| written.to_string())
     }
@@ -46,7 +51,11 @@ impl KeysConfig {
     /// What servers must remember for a key, its share of common parts included.
     pub fn size_mean(&self) -> f64 {
         let own = |part: &KeyPart| f64::from(part.size) / part.shared_by as f64;
-        if self.parts.is_empty() { 1.0 } else { self.parts.iter().map(own).sum() }
+        if self.parts.is_empty() {
+            1.0
+        } else {
+            self.parts.iter().map(own).sum()
+        }
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -54,7 +63,9 @@ impl KeysConfig {
         checker.check(fine, "parts", &[], "are too many; allowed: up to 64");
         let message = "are found only from the first on; \
                        help: write those first that more keys share (shared_by)";
-        let fine = self.parts.is_sorted_by(|one, next| one.shared_by >= next.shared_by);
+        let fine = self
+            .parts
+            .is_sorted_by(|one, next| one.shared_by >= next.shared_by);
         checker.check(fine, "parts", &[], message);
     }
 }
@@ -108,8 +119,18 @@ impl KeyParts {
     ) -> Self {
         let parts = config.map(|keys| keys.parts.clone()).unwrap_or_default();
         let is_plain = parts.is_empty() && lengths.is_none();
-        let common = if is_plain { vec![KeyPart::default()] } else { parts };
-        Self { common, lengths, has_history, recorded: Arc::default(), kinds: Vec::new() }
+        let common = if is_plain {
+            vec![KeyPart::default()]
+        } else {
+            parts
+        };
+        Self {
+            common,
+            lengths,
+            has_history,
+            recorded: Arc::default(),
+            kinds: Vec::new(),
+        }
     }
 
     /// `None`: a usual request.
@@ -119,16 +140,25 @@ impl KeyParts {
 
     /// The demand bits of a request of this kind; after the last one come the usual requests.
     pub const fn as_kind(&self, demand: u64, kind: usize) -> u64 {
-        if kind < self.kinds.len() { !(kind as u64) << 32 | demand & !(!0 << 32) } else { demand }
+        if kind < self.kinds.len() {
+            !(kind as u64) << 32 | demand & !(!0 << 32)
+        } else {
+            demand
+        }
     }
 
     pub fn priority(&self, demand: u64) -> u32 {
-        self.kind(demand).map_or(0, |kind| self.kinds[kind].priority)
+        self.kind(demand)
+            .map_or(0, |kind| self.kinds[kind].priority)
     }
 
     /// Bits that are the same for all questions of a conversation.
     pub const fn conversation(&self, demand: u64) -> u64 {
-        if self.has_history { demand & !SAID } else { demand }
+        if self.has_history {
+            demand & !SAID
+        } else {
+            demand
+        }
     }
 
     /// Name and size of each part that others may have too, the general ones first.
@@ -148,7 +178,11 @@ impl KeyParts {
 
     /// A part of a recorded prompt, or of what was said in a conversation.
     fn part(&self, demand: u64, number: u64) -> (u64, u32) {
-        if let Some(RecordedPrompt { tokens: [prompt, _], blocks }) = self.recorded(demand) {
+        if let Some(RecordedPrompt {
+            tokens: [prompt, _],
+            blocks,
+        }) = self.recorded(demand)
+        {
             let rest = prompt.saturating_sub(number as u32 * BLOCK);
             return (blocks[number as usize], rest.min(BLOCK));
         }
@@ -157,7 +191,9 @@ impl KeyParts {
     }
 
     fn recorded(&self, demand: u64) -> Option<&RecordedPrompt> {
-        self.recorded.get(demand as u32 as usize).filter(|_| self.kind(demand).is_none())
+        self.recorded
+            .get(demand as u32 as usize)
+            .filter(|_| self.kind(demand).is_none())
     }
 
     /// Of all these parts.
@@ -167,7 +203,11 @@ impl KeyParts {
 
     /// Prompt tokens that a request has for itself, and those of its answer.
     pub fn tokens_of(&self, demand: u64) -> [f64; 2] {
-        if let Some(RecordedPrompt { tokens: [prompt, output], blocks }) = self.recorded(demand) {
+        if let Some(RecordedPrompt {
+            tokens: [prompt, output],
+            blocks,
+        }) = self.recorded(demand)
+        {
             let own = if blocks.is_empty() { *prompt } else { 0 };
             return [own, *output].map(f64::from);
         }
@@ -207,7 +247,9 @@ pub struct Conversation {
 impl Conversation {
     /// `bits`: any. `earlier`: questions that have been answered.
     pub const fn new(bits: u64, earlier: u64) -> Self {
-        Self { next: bits & !(SAID << 32) | ((2 * earlier) & SAID) << 32 }
+        Self {
+            next: bits & !(SAID << 32) | ((2 * earlier) & SAID) << 32,
+        }
     }
 
     pub const fn ask(&mut self) -> u64 {
@@ -227,11 +269,19 @@ mod tests {
     /// Five questions of 200 tokens about a document of 1000, which others know too, and answers of 300.
     #[test]
     fn a_conversation_is_read_again_wherever_it_is_new() {
-        let keys =
-            KeysConfig { parts: vec![KeyPart { size: 1000, shared_by: 1 }], ..Default::default() };
+        let keys = KeysConfig {
+            parts: vec![KeyPart {
+                size: 1000,
+                shared_by: 1,
+            }],
+            ..Default::default()
+        };
         let length = |mean_ns| ServiceDistribution::Constant { mean_ns }.sampler();
         let parts = KeyParts::new(Some(&keys), Some([length(200.0), length(300.0)]), true);
-        let limits = MemoryLimits { size: 10_000, keep_ns: None };
+        let limits = MemoryLimits {
+            size: 10_000,
+            keep_ns: None,
+        };
         for (servers, [found, read]) in [(1, [10_000, 11_000]), (5, [5_000, 11_000])] {
             let mut memories = vec![Memory::default(); servers];
             for memory in &mut memories {
@@ -243,7 +293,12 @@ mod tests {
                 let (memory, question) = (&mut memories[turn % servers], conversation.ask() >> 32);
                 sums[0] += memory.found(&limits, &parts, question, 0);
                 sums[1] += parts.size(question) + parts.tokens_of(question)[0] as u64;
-                memory.keep(&limits, &parts, parts.answered(question).expect("a beginning"), 0);
+                memory.keep(
+                    &limits,
+                    &parts,
+                    parts.answered(question).expect("a beginning"),
+                    0,
+                );
             }
             assert_eq!(sums, [found, read], "{servers} servers");
         }

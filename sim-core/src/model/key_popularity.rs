@@ -97,7 +97,13 @@ pub struct Zipf {
 
 impl Zipf {
     fn new(count: u64, exponent: f64) -> Self {
-        let mut zipf = Self { count: count as f64, exponent, low: 0.0, high: 0.0, safe: 0.0 };
+        let mut zipf = Self {
+            count: count as f64,
+            exponent,
+            low: 0.0,
+            high: 0.0,
+            safe: 0.0,
+        };
         zipf.low = zipf.integral(1.5) - 1.0;
         zipf.high = zipf.integral(zipf.count + 0.5);
         zipf.safe = 2.0 - zipf.inverse(zipf.integral(2.5) - zipf.height(2.0));
@@ -135,7 +141,11 @@ impl Zipf {
     fn inverse(&self, y: f64) -> f64 {
         // Rounding can lead below the least value of the integral.
         let t = (y * (1.0 - self.exponent)).max(-1.0);
-        let ratio = if t.abs() > 1e-8 { libm::log1p(t) / t } else { 1.0 - t * (0.5 - t / 3.0) };
+        let ratio = if t.abs() > 1e-8 {
+            libm::log1p(t) / t
+        } else {
+            1.0 - t * (0.5 - t / 3.0)
+        };
         libm::exp(ratio * y)
     }
 }
@@ -184,7 +194,10 @@ mod tests {
             }
             // Fisher's approximation: this is nearly normal with variance 1.
             let z = (2.0 * chi).sqrt() - (2.0 * f64::from(cells.max(2)) - 3.0).sqrt();
-            assert!(z < Z, "{count} keys, exponent {exponent}: chi-square {chi} in {cells} cells");
+            assert!(
+                z < Z,
+                "{count} keys, exponent {exponent}: chi-square {chi} in {cells} cells"
+            );
         }
     }
 
@@ -193,13 +206,37 @@ mod tests {
         for (popularity, first, expected) in [
             (Popularity::Uniform { count: 4 }, 1.0, 0.25),
             (Popularity::Uniform { count: 4 }, 8.0, 1.0),
-            (Popularity::Zipf { count: 1, exponent: 1.0 }, 1.0, 1.0),
+            (
+                Popularity::Zipf {
+                    count: 1,
+                    exponent: 1.0,
+                },
+                1.0,
+                1.0,
+            ),
             // 1 / (1 + 1/2 + 1/3 + 1/4), and 1.5 times that.
-            (Popularity::Zipf { count: 4, exponent: 1.0 }, 1.0, 0.48),
-            (Popularity::Zipf { count: 4, exponent: 1.0 }, 2.0, 0.72),
+            (
+                Popularity::Zipf {
+                    count: 4,
+                    exponent: 1.0,
+                },
+                1.0,
+                0.48,
+            ),
+            (
+                Popularity::Zipf {
+                    count: 4,
+                    exponent: 1.0,
+                },
+                2.0,
+                0.72,
+            ),
         ] {
             let share = popularity.share_of(first);
-            assert!((share / expected - 1.0).abs() < 0.05, "{popularity:?}: {share}");
+            assert!(
+                (share / expected - 1.0).abs() < 0.05,
+                "{popularity:?}: {share}"
+            );
         }
     }
 
@@ -209,7 +246,11 @@ mod tests {
     fn huge_counts_keep_their_shares() {
         const DRAWS: u32 = 200_000;
         for exponent in [0.8, 1.0, 1.2] {
-            let sampler = Popularity::Zipf { count: KEYS_MAX, exponent }.sampler();
+            let sampler = Popularity::Zipf {
+                count: KEYS_MAX,
+                exponent,
+            }
+            .sampler();
             let mut draws = stream(8, 0, Purpose::Keys, 0);
             let (mut hottest, mut first) = (0_u32, 0_u32);
             for _ in 0..DRAWS {
@@ -220,7 +261,9 @@ mod tests {
             }
             // Sum of k^-s over 1..=n: the first thousand terms one by one, then the integral.
             let sum = |n: f64| {
-                let head: f64 = (1..=1_000).map(|k| libm::pow(f64::from(k), -exponent)).sum();
+                let head: f64 = (1..=1_000)
+                    .map(|k| libm::pow(f64::from(k), -exponent))
+                    .sum();
                 let tail = Zipf::new(2, exponent);
                 head + tail.integral(n + 0.5) - tail.integral(1_000.5)
             };
@@ -229,7 +272,10 @@ mod tests {
                 let expected = f64::from(DRAWS) * share;
                 let spread = (expected * (1.0 - share)).sqrt();
                 let off = (f64::from(found) - expected).abs();
-                assert!(off < 5.0 * spread + 1.0, "{exponent}: {found} for {expected}");
+                assert!(
+                    off < 5.0 * spread + 1.0,
+                    "{exponent}: {found} for {expected}"
+                );
             }
         }
     }

@@ -35,19 +35,28 @@ struct Part {
 
 impl Part {
     fn is_fresh(&self, limits: &MemoryLimits, at_ns: Nanos) -> bool {
-        limits.keep_ns.is_none_or(|keep_ns| at_ns < self.fetched_ns.saturating_add(keep_ns))
+        limits
+            .keep_ns
+            .is_none_or(|keep_ns| at_ns < self.fetched_ns.saturating_add(keep_ns))
     }
 }
 
 impl Memory {
     /// `is_told`: somebody is told what it forgets.
     pub fn new(is_told: bool) -> Self {
-        Self { forgotten: is_told.then(Vec::new), ..Self::default() }
+        Self {
+            forgotten: is_told.then(Vec::new),
+            ..Self::default()
+        }
     }
 
     /// Size of what a request for this key finds here. A part counts only if all before it are there.
     pub fn found(&self, limits: &MemoryLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) -> u64 {
-        let is_there = |name| self.parts.get(name).is_some_and(|part| part.is_fresh(limits, at_ns));
+        let is_there = |name| {
+            self.parts
+                .get(name)
+                .is_some_and(|part| part.is_fresh(limits, at_ns))
+        };
         let found = parts.of(demand).take_while(|&(name, _)| is_there(name));
         found.map(|(_, size)| u64::from(size)).sum()
     }
@@ -58,7 +67,11 @@ impl Memory {
             let mut new = 0;
             let part = self.parts.renew(name, || {
                 new = u64::from(size);
-                Part { size, fetched_ns: at_ns, users: 0 }
+                Part {
+                    size,
+                    fetched_ns: at_ns,
+                    users: 0,
+                }
             });
             if !part.is_fresh(limits, at_ns) {
                 part.fetched_ns = at_ns;
@@ -72,10 +85,14 @@ impl Memory {
     pub fn shrink(&mut self, size: u64) -> bool {
         while self.used > size {
             let mut unused = self.parts.from_oldest().filter(|(_, part)| part.users == 0);
-            let Some(oldest) = unused.next().map(|(name, _)| name) else { return false };
+            let Some(oldest) = unused.next().map(|(name, _)| name) else {
+                return false;
+            };
             drop(unused);
             self.forget(oldest);
-            self.forgotten.iter_mut().for_each(|names| names.push(oldest));
+            self.forgotten
+                .iter_mut()
+                .for_each(|names| names.push(oldest));
         }
         true
     }
@@ -85,7 +102,9 @@ impl Memory {
         if name == ALL {
             return self.reset();
         }
-        let Some(Part { size, users, .. }) = self.parts.remove(name) else { return };
+        let Some(Part { size, users, .. }) = self.parts.remove(name) else {
+            return;
+        };
         self.used -= u64::from(size);
         self.held -= if users > 0 { size.into() } else { 0 };
     }
@@ -93,22 +112,35 @@ impl Memory {
     /// Forgets all at once, requests in service too.
     pub fn reset(&mut self) {
         let forgotten = self.forgotten.take().map(|_| vec![ALL]);
-        *self = Self { forgotten, ..Self::default() };
+        *self = Self {
+            forgotten,
+            ..Self::default()
+        };
     }
 
     /// Size of the parts of a key that no request in service needs.
     pub fn unheld(&self, parts: &KeyParts, demand: u64) -> u64 {
         let is_held = |name| self.parts.get(name).is_some_and(|part| part.users > 0);
-        parts.of(demand).filter(|&(name, _)| !is_held(name)).map(|(_, size)| u64::from(size)).sum()
+        parts
+            .of(demand)
+            .filter(|&(name, _)| !is_held(name))
+            .map(|(_, size)| u64::from(size))
+            .sum()
     }
 
     /// A request in service begins or ends to need a key that is remembered.
     pub fn hold(&mut self, parts: &KeyParts, demand: u64, begins: bool) {
         for (name, _) in parts.of(demand) {
-            let Some(part) = self.parts.get_mut(name) else { continue };
+            let Some(part) = self.parts.get_mut(name) else {
+                continue;
+            };
             let was_held = part.users > 0;
             // Of a prompt that is larger than the memory, only a part was there when it began.
-            part.users = if begins { part.users + 1 } else { part.users.saturating_sub(1) };
+            part.users = if begins {
+                part.users + 1
+            } else {
+                part.users.saturating_sub(1)
+            };
             match (was_held, part.users > 0) {
                 (false, true) => self.held += u64::from(part.size),
                 (true, false) => self.held -= u64::from(part.size),

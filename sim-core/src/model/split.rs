@@ -22,7 +22,10 @@ struct Uneven {
 
 impl Split {
     pub const fn even(nodes: u32) -> Self {
-        Self { nodes, uneven: None }
+        Self {
+            nodes,
+            uneven: None,
+        }
     }
 
     /// By the weights of the load balancers, which are others from `shift_ns` on. Their sums are above 0.
@@ -36,7 +39,10 @@ impl Split {
             };
             weights.iter().scan(0.0, up_to).collect()
         });
-        Self { nodes, uneven: Some(Arc::new(Uneven { shift_ns, sums })) }
+        Self {
+            nodes,
+            uneven: Some(Arc::new(Uneven { shift_ns, sums })),
+        }
     }
 
     pub const fn is_even(&self) -> bool {
@@ -45,13 +51,17 @@ impl Split {
 
     /// A load balancer gets one of so many equal parts, at the time when it gets most.
     pub fn parts(&self, node: u32) -> f64 {
-        let Some(uneven) = &self.uneven else { return self.nodes.into() };
+        let Some(uneven) = &self.uneven else {
+            return self.nodes.into();
+        };
         1.0 / uneven.share(0, node).max(uneven.share(1, node))
     }
 
     /// The share of a load balancer at a moment, over its largest one. `None`: it gets no request from then on.
     pub fn part_of_peak(&self, node: u32, at_ns: Nanos) -> Option<f64> {
-        let Some(uneven) = &self.uneven else { return Some(1.0) };
+        let Some(uneven) = &self.uneven else {
+            return Some(1.0);
+        };
         let period = usize::from(at_ns >= uneven.shift_ns);
         let share = uneven.share(period, node);
         (share > 0.0 || (period == 0 && uneven.share(1, node) > 0.0))
@@ -60,19 +70,24 @@ impl Split {
 
     /// The load balancer that gets a request of the fleet: they take turns.
     pub fn node_of(&self, number: u64, at_ns: Nanos) -> u32 {
-        let Some(uneven) = &self.uneven else { return (number % u64::from(self.nodes)) as u32 };
+        let Some(uneven) = &self.uneven else {
+            return (number % u64::from(self.nodes)) as u32;
+        };
         let sums = &uneven.sums[usize::from(at_ns >= uneven.shift_ns)];
         // Multiples of the golden ratio are spread evenly.
         let point = unit(number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
         // The last sum may be below 1 by a rounding error.
-        sums.partition_point(|&sum| sum <= point).min(sums.len() - 1) as u32
+        sums.partition_point(|&sum| sum <= point)
+            .min(sums.len() - 1) as u32
     }
 
     /// Which of the first `count` requests or clients a load balancer gets.
     pub fn numbers_of(&self, node: u32, count: u32) -> Vec<u32> {
         match self.uneven {
             None => (node..count).step_by(self.nodes as usize).collect(),
-            Some(_) => (0..count).filter(|&each| self.node_of(each.into(), 0) == node).collect(),
+            Some(_) => (0..count)
+                .filter(|&each| self.node_of(each.into(), 0) == node)
+                .collect(),
         }
     }
 }
@@ -80,7 +95,9 @@ impl Split {
 impl Uneven {
     fn share(&self, period: usize, node: u32) -> f64 {
         let sums = &self.sums[period];
-        let before = node.checked_sub(1).map_or(0.0, |before| sums[before as usize]);
+        let before = node
+            .checked_sub(1)
+            .map_or(0.0, |before| sums[before as usize]);
         sums[node as usize] - before
     }
 }

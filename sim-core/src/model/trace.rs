@@ -43,7 +43,9 @@ fn format_keys(format: &mut TraceFormat, keys: &mut Keys<'_, '_, '_>) {
         (TraceFormat::Csv(columns), keys) => columns.keys(keys),
         (format, Keys::Read(reader, section)) => {
             for key in keys_of::<CsvColumns>() {
-                let Some(item) = section.get(reader, key) else { continue };
+                let Some(item) = section.get(reader, key) else {
+                    continue;
+                };
                 let error = reader.refuse(&item, format!("`{}` knows its columns", format.word()));
                 error.fix = Some("leave it out, or write format = \"csv\"".into());
             }
@@ -157,7 +159,9 @@ const UNIT: Words<Nanos> = Words(UNITS.split_at(1).1);
 
 impl TraceConfig {
     fn check(&self, checker: &mut Checker) {
-        let is_window = self.window_ns.is_none_or(|(from_ns, to_ns)| from_ns < to_ns);
+        let is_window = self
+            .window_ns
+            .is_none_or(|(from_ns, to_ns)| from_ns < to_ns);
         let message =
             format_args!("is empty: its end is not after its start; allowed: {WINDOW_FORM}");
         checker.check(is_window, "window", &[], message);
@@ -173,7 +177,10 @@ impl TraceConfig {
     pub const fn states_service(&self) -> bool {
         match &self.format {
             TraceFormat::Csv(columns) => columns.service.is_some(),
-            TraceFormat::AccessLog { request_time_unit_ns, .. } => request_time_unit_ns.is_some(),
+            TraceFormat::AccessLog {
+                request_time_unit_ns,
+                ..
+            } => request_time_unit_ns.is_some(),
             TraceFormat::Mooncake => false,
         }
     }
@@ -207,7 +214,11 @@ impl TraceConfig {
             return Ok(());
         }
         let [first, end] = [first_ns, end_ns].map(format_duration);
-        let zero = if self.origin() == TimeOrigin::Zero { "origin = \"first\" or " } else { "" };
+        let zero = if self.origin() == TimeOrigin::Zero {
+            "origin = \"first\" or "
+        } else {
+            ""
+        };
         Err(format!(
             "{}: the first request arrives at {first}, and the run ends at {end}: write {zero}a window",
             self.file
@@ -227,11 +238,17 @@ fn read_window(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<(Nano
         Ok((parse_duration(from.trim())?, parse_duration(to.trim())?))
     };
     let refuse = |reason: String| {
-        reader.refuse(item, format!("not a window: {reason}")).allowed = Some(WINDOW_FORM.into());
+        reader
+            .refuse(item, format!("not a window: {reason}"))
+            .allowed = Some(WINDOW_FORM.into());
     };
     parse().map_err(refuse).ok()
 }
 
 fn write_window(&(from_ns, to_ns): &(Nanos, Nanos)) -> Written {
-    Written::text(&format!("{}..{}", format_duration(from_ns), format_duration(to_ns)))
+    Written::text(&format!(
+        "{}..{}",
+        format_duration(from_ns),
+        format_duration(to_ns)
+    ))
 }

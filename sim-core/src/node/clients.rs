@@ -44,7 +44,11 @@ pub struct Client {
 
 impl Clients {
     pub fn new(setup: &Setup, node: NodeId, is_up: bool) -> Option<Self> {
-        let count = setup.kinds.iter().rfind(|kind| kind.think.is_some())?.clients_end;
+        let count = setup
+            .kinds
+            .iter()
+            .rfind(|kind| kind.think.is_some())?
+            .clients_end;
         let mut clients = Self {
             kinds: setup.kinds.clone(),
             keys: setup.keys,
@@ -65,9 +69,13 @@ impl Clients {
 
     /// A client thinks from `at_ns` on.
     pub fn think(&mut self, client: u32, at_ns: Nanos) {
-        let Some(Client { stream, .. }) = self.all.get_mut(&client) else { return };
+        let Some(Client { stream, .. }) = self.all.get_mut(&client) else {
+            return;
+        };
         let own = self.kinds.iter().find(|kind| client < kind.clients_end);
-        let think = own.and_then(|own| own.think.as_ref()).expect("each client is of a kind");
+        let think = own
+            .and_then(|own| own.think.as_ref())
+            .expect("each client is of a kind");
         let thought = think.sample_ns(stream.next_u64());
         let thought_ns = rounded(thought).unwrap_or(thought as Nanos).max(1);
         let mut next_ns = at_ns.saturating_add(thought_ns);
@@ -92,8 +100,13 @@ impl Clients {
 
     /// The next request of a client.
     pub fn ask(&mut self, client: u32, at_ns: Nanos) -> Arrival {
-        let mut request = Arrival { at_ns, ..Arrival::default() };
-        let Some(Client { stream, session }) = self.all.get_mut(&client) else { return request };
+        let mut request = Arrival {
+            at_ns,
+            ..Arrival::default()
+        };
+        let Some(Client { stream, session }) = self.all.get_mut(&client) else {
+            return request;
+        };
         request.demand = stream.next_u64();
         request.key = self.keys.as_ref().map_or(0, |keys| keys.draw(stream));
         if let Some(config) = &self.sessions {

@@ -51,8 +51,12 @@ pub enum Opening {
     Paid,
 }
 
-const CLOSED: Connection =
-    Connection { server: ServerId(0), ends_ns: 0, handshake_ns: None, was_used: true };
+const CLOSED: Connection = Connection {
+    server: ServerId(0),
+    ends_ns: 0,
+    handshake_ns: None,
+    was_used: true,
+};
 
 impl Connections {
     /// `None`: they do not matter.
@@ -62,7 +66,13 @@ impl Connections {
         (config.is_some() || setup.has_handshakes()).then(|| Self {
             config,
             stream: setup.node_stream(Purpose::Connections, node),
-            all: vec![Connection { was_used: false, ..CLOSED }; lasting as usize],
+            all: vec![
+                Connection {
+                    was_used: false,
+                    ..CLOSED
+                };
+                lasting as usize
+            ],
             idle: vec![0; pools as usize],
             reconnects: 0,
             away: 0..0,
@@ -72,7 +82,12 @@ impl Connections {
     /// The connection of a new request: always the same for a session.
     pub fn draw(&mut self, setup: &Setup, session: Option<u32>, at_ns: Nanos) -> u32 {
         let per_node = self.all.len() as u32;
-        while setup.plan.reconnects.get(self.reconnects).is_some_and(|own| own.at_ns <= at_ns) {
+        while setup
+            .plan
+            .reconnects
+            .get(self.reconnects)
+            .is_some_and(|own| own.at_ns <= at_ns)
+        {
             self.reconnects += 1;
             self.reset();
             self.away = 0..per_node;
@@ -80,13 +95,18 @@ impl Connections {
         match session {
             _ if per_node == 0 => 0,
             Some(number) => number % per_node,
-            None => self.away.next().unwrap_or_else(|| below(&mut self.stream, per_node)),
+            None => self
+                .away
+                .next()
+                .unwrap_or_else(|| below(&mut self.stream, per_node)),
         }
     }
 
     /// The server of a connection that stands.
     pub fn server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
-        let Connection { server, ends_ns, .. } = *self.all.get(connection as usize)?;
+        let Connection {
+            server, ends_ns, ..
+        } = *self.all.get(connection as usize)?;
         (at_ns < ends_ns).then_some(server)
     }
 
@@ -100,7 +120,11 @@ impl Connections {
     ) -> Opening {
         let Some(ConnectionsConfig { max_age_ns, .. }) = self.config else {
             let idle = &mut self.idle[server.0 as usize];
-            let opening = if *idle == 0 { Opening::Paid } else { Opening::None };
+            let opening = if *idle == 0 {
+                Opening::Paid
+            } else {
+                Opening::None
+            };
             *idle = idle.saturating_sub(1);
             return opening;
         };
@@ -111,8 +135,17 @@ impl Connections {
         let oldest_ns = max_age_ns.map_or(Nanos::MAX, |ns| at_ns.saturating_add(ns));
         let ends_ns = oldest_ns.min(setup.plan.next_goodbye_ns(server.0, at_ns));
         let handshake_ns = (closed.was_used && setup.has_handshakes()).then_some(at_ns);
-        *closed = Connection { server, ends_ns, handshake_ns, was_used: true };
-        if handshake_ns.is_some() { Opening::Paid } else { Opening::Free }
+        *closed = Connection {
+            server,
+            ends_ns,
+            handshake_ns,
+            was_used: true,
+        };
+        if handshake_ns.is_some() {
+            Opening::Paid
+        } else {
+            Opening::Free
+        }
     }
 
     /// The connection of an attempt returns to its pool.
@@ -136,7 +169,11 @@ impl Connections {
     }
 
     fn end(&mut self, server: ServerId, at_ns: Nanos) {
-        for ended in self.all.iter_mut().filter(|connection| connection.server == server) {
+        for ended in self
+            .all
+            .iter_mut()
+            .filter(|connection| connection.server == server)
+        {
             ended.ends_ns = ended.ends_ns.min(at_ns);
         }
         if let Some(idle) = self.idle.get_mut(server.0 as usize) {
@@ -173,7 +210,10 @@ mod tests {
         let mut all = Connections::new(&setup, NodeId(0)).expect("they last");
         let [one, other] = [ServerId(0), ServerId(1)];
         for (connection, server) in [(0, one), (1, other), (2, one)] {
-            assert_ne!(all.send(&setup, Some(connection), server, 10), Opening::None);
+            assert_ne!(
+                all.send(&setup, Some(connection), server, 10),
+                Opening::None
+            );
         }
         all.lose(one);
         assert_ne!(all.send(&setup, Some(0), one, 15), Opening::None);

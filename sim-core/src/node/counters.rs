@@ -77,7 +77,9 @@ impl NodeCounters {
         if outcome.has_latency() {
             let part = usize::from(measured);
             self.latency_sum_ns[part] += u128::from(latency_ns);
-            worker.recent.record(worker.latency[part].record(latency_ns));
+            worker
+                .recent
+                .record(worker.latency[part].record(latency_ns));
         }
     }
 }
@@ -125,13 +127,16 @@ impl TokenTimes {
     /// A client has waited so long: for the first token of its answer, or in vain.
     #[cold]
     pub fn wait(&mut self, setup: &Setup, demand: u64, waited_ns: Nanos) {
-        self.first_token.resize_with(setup.kinds.len(), LatencyTable::default);
+        self.first_token
+            .resize_with(setup.kinds.len(), LatencyTable::default);
         self.first_token[setup.parts.kind(demand).unwrap_or(setup.kinds.len() - 1)]
             .record(waited_ns);
     }
 
     pub fn add_to(&self, result: &mut RunResult) {
-        self.first_token.iter().for_each(|own| result.first_token.merge(own));
+        self.first_token
+            .iter()
+            .for_each(|own| result.first_token.merge(own));
         for (kind, own) in result.kinds.iter_mut().zip(&self.first_token) {
             kind.first_token.merge(own);
         }
@@ -149,10 +154,14 @@ impl TokenTimes {
         if let Some(gap_ns) = gap_ns {
             self.token_gap.record(gap_ns);
         }
-        let TokenGoals { first_token_ns: first, token_gap_ns: gap } =
-            setup.workload.goals.unwrap_or_default();
+        let TokenGoals {
+            first_token_ns: first,
+            token_gap_ns: gap,
+        } = setup.workload.goals.unwrap_or_default();
         let is_late = first.is_some_and(|goal_ns| first_token_ns > goal_ns)
-            || gap.zip(gap_ns).is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
+            || gap
+                .zip(gap_ns)
+                .is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
         self.late += u64::from(is_late && setup.parts.kind(demand).is_none());
         self.output_tokens += output as u64;
     }
@@ -173,14 +182,24 @@ impl KindCounters {
         outcome: Outcome,
     ) {
         if setup.kinds.len() > 1 && setup.window().contains(&time.start) {
-            self.add(setup, setup.kind_of(demand, client), time.end - time.start, outcome);
+            self.add(
+                setup,
+                setup.kind_of(demand, client),
+                time.end - time.start,
+                outcome,
+            );
         }
     }
 
     #[cold]
     fn add(&mut self, setup: &Setup, kind: usize, latency_ns: Nanos, outcome: Outcome) {
         self.0.resize_with(setup.kinds.len(), KindResult::default);
-        let KindResult { measured, latency, latency_sum_ns, .. } = &mut self.0[kind];
+        let KindResult {
+            measured,
+            latency,
+            latency_sum_ns,
+            ..
+        } = &mut self.0[kind];
         measured.arrived += 1;
         measured.by_outcome[outcome as usize] += 1;
         if outcome.has_latency() {
@@ -190,7 +209,9 @@ impl KindCounters {
     }
 
     pub fn add_to(&self, result: &mut RunResult) {
-        result.kinds.resize_with(self.0.len().max(result.kinds.len()), KindResult::default);
+        result
+            .kinds
+            .resize_with(self.0.len().max(result.kinds.len()), KindResult::default);
         for (all, own) in result.kinds.iter_mut().zip(&self.0) {
             all.measured.add(&own.measured);
             all.latency.merge(&own.latency);
@@ -220,7 +241,9 @@ pub struct RecentTable {
 
 impl Default for RecentTable {
     fn default() -> Self {
-        Self { counts: vec![0; RECENT_BUCKETS] }
+        Self {
+            counts: vec![0; RECENT_BUCKETS],
+        }
     }
 }
 
@@ -248,7 +271,11 @@ impl RecentTable {
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let counts = self.counts.iter().zip(&earlier.counts);
-        Self { counts: counts.map(|(now, before)| now.wrapping_sub(*before)).collect() }
+        Self {
+            counts: counts
+                .map(|(now, before)| now.wrapping_sub(*before))
+                .collect(),
+        }
     }
 
     /// The upper edge of the bucket in which the quantile lies; 0 for an empty table.
@@ -278,6 +305,10 @@ mod tests {
         }
         let p99 = table.quantile_ns(0.99);
         assert!((9_906_930..=9_906_930 * 33 / 32).contains(&p99), "{p99}");
-        assert_eq!(table.since(&table.clone()).quantile_ns(0.5), 0, "nothing is new");
+        assert_eq!(
+            table.since(&table.clone()).quantile_ns(0.5),
+            0,
+            "nothing is new"
+        );
     }
 }

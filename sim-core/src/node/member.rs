@@ -65,9 +65,21 @@ impl Cluster {
     }
 
     pub fn start(&mut self, setup: &Setup, generation: u32, quantum: u64) {
-        let (Some(active), Some(rules)) = (&mut self.active, &setup.membership) else { return };
-        let Active { list, stream, out, .. } = &mut **active;
-        list.start(generation, &mut Turn { rules, quantum, stream, out });
+        let (Some(active), Some(rules)) = (&mut self.active, &setup.membership) else {
+            return;
+        };
+        let Active {
+            list, stream, out, ..
+        } = &mut **active;
+        list.start(
+            generation,
+            &mut Turn {
+                rules,
+                quantum,
+                stream,
+                out,
+            },
+        );
         active.due = active.list.next_due(rules);
         (active.leaves, active.is_new, active.host) = (false, generation > 0, None);
     }
@@ -91,7 +103,9 @@ impl Cluster {
     }
 
     pub fn tick(&mut self, context: &mut PeerContext<'_>) {
-        let Some(active) = &mut self.active else { return };
+        let Some(active) = &mut self.active else {
+            return;
+        };
         if std::mem::take(&mut active.leaves) {
             self.act(context, Membership::leave);
         } else if active.due <= context.quantum {
@@ -104,16 +118,47 @@ impl Cluster {
         context: &mut PeerContext<'_>,
         act: impl FnOnce(&mut Membership, &mut Turn<'_>),
     ) {
-        let PeerContext { setup, roster, quantum, outbox, meters } = context;
-        let (Some(active), Some(rules)) = (&mut self.active, &setup.membership) else { return };
-        let Active { list, stream, out, due, is_new, host, .. } = &mut **active;
-        act(list, &mut Turn { rules, quantum: *quantum, stream, out });
+        let PeerContext {
+            setup,
+            roster,
+            quantum,
+            outbox,
+            meters,
+        } = context;
+        let (Some(active), Some(rules)) = (&mut self.active, &setup.membership) else {
+            return;
+        };
+        let Active {
+            list,
+            stream,
+            out,
+            due,
+            is_new,
+            host,
+            ..
+        } = &mut **active;
+        act(
+            list,
+            &mut Turn {
+                rules,
+                quantum: *quantum,
+                stream,
+                out,
+            },
+        );
         *due = list.next_due(rules);
         for (to, message) in out.messages.drain(..) {
             let postage = Postage::new(message.bytes(), PACKET_PAYLOAD_BYTES, rules.config.loss);
             meters.members.messages += postage.packets;
             meters.members.bytes += postage.bytes;
-            outbox.send(setup, meters, *quantum, to, Payload::Membership(message), postage);
+            outbox.send(
+                setup,
+                meters,
+                *quantum,
+                to,
+                Payload::Membership(message),
+                postage,
+            );
         }
         for notice in out.notices.drain(..) {
             match notice {
@@ -121,7 +166,9 @@ impl Cluster {
                     meters.members.false_suspicions += 1;
                 }
                 Notice::Suspected(node) => {
-                    meters.suspicions.push((node, *quantum * setup.ticks.quantum_ns));
+                    meters
+                        .suspicions
+                        .push((node, *quantum * setup.ticks.quantum_ns));
                 }
                 Notice::Died(node) => {
                     meters.members.false_deaths += u64::from(roster.is_up(node));
@@ -134,7 +181,10 @@ impl Cluster {
 
     /// The next quantum in which the node acts without having received anything.
     pub fn next_due(&self) -> Option<u64> {
-        self.active.as_ref().map(|active| active.due).filter(|&due| due != u64::MAX)
+        self.active
+            .as_ref()
+            .map(|active| active.due)
+            .filter(|&due| due != u64::MAX)
     }
 
     /// The other nodes that this one takes for live, sorted; `None`: all.
@@ -148,6 +198,8 @@ impl Cluster {
     }
 
     pub fn takes_for_live(&self, node: u32) -> bool {
-        self.active.as_ref().is_none_or(|active| active.list.takes_for_live(node))
+        self.active
+            .as_ref()
+            .is_none_or(|active| active.list.takes_for_live(node))
     }
 }

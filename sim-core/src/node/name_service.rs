@@ -32,7 +32,9 @@ fn stage(setup: &Setup, change: Change) -> Option<Stage> {
 }
 
 fn reports(setup: &Setup, planned: &Planned<Change>) -> Vec<Report> {
-    let Some(stage) = stage(setup, planned.change) else { return Vec::new() };
+    let Some(stage) = stage(setup, planned.change) else {
+        return Vec::new();
+    };
     let version = planned.quantum.max(1) as u32;
     let report = |server| Report {
         server,
@@ -59,7 +61,10 @@ pub fn announced(setup: &Setup, quantum: u64) -> Vec<Report> {
 /// When something is told next after `quantum`.
 pub fn next_due(setup: &Setup, quantum: u64) -> Option<u64> {
     let (changes, delay) = told(setup);
-    changes.iter().map(|planned| planned.quantum + delay).find(|&told| told > quantum)
+    changes
+        .iter()
+        .map(|planned| planned.quantum + delay)
+        .find(|&told| told > quantum)
 }
 
 /// What a load balancer is told that starts now: each server in its newest state.
@@ -67,10 +72,20 @@ pub fn known(setup: &Setup, quantum: u64) -> Vec<Report> {
     if setup.heartbeat.is_on {
         return Vec::new();
     }
-    let configured = Planned { quantum: 0, first: 0, end: setup.configured, change: Change::Join };
+    let configured = Planned {
+        quantum: 0,
+        first: 0,
+        end: setup.configured,
+        change: Change::Join,
+    };
     let (changes, delay) = told(setup);
-    let told = changes.iter().take_while(|planned| planned.quantum + delay < quantum);
-    let told = [&configured].into_iter().chain(told).flat_map(|planned| reports(setup, planned));
+    let told = changes
+        .iter()
+        .take_while(|planned| planned.quantum + delay < quantum);
+    let told = [&configured]
+        .into_iter()
+        .chain(told)
+        .flat_map(|planned| reports(setup, planned));
     let mut newest = vec![None; setup.servers as usize];
     told.for_each(|report| newest[ServerId(report.server).index()] = Some(report));
     newest.into_iter().flatten().collect()

@@ -68,13 +68,29 @@ mod tests {
     #[test]
     fn a_partition_blocks_what_crosses_it_and_nothing_else() {
         for one_way in [false, true] {
-            let side = |nodes, servers| Members { nodes: vec![nodes], servers: vec![servers] };
-            let cut = Partition { a: side(0..2, 0..5), b: side(2..3, 5..10), one_way };
-            let links = Links { next: 0, cuts: vec![cut] };
-            let there =
-                [links.cut_between(0, 2), links.cut_to_server(1, 5), links.cut_to_node(4, 2)];
-            let back =
-                [links.cut_between(2, 1), links.cut_to_server(2, 0), links.cut_to_node(9, 0)];
+            let side = |nodes, servers| Members {
+                nodes: vec![nodes],
+                servers: vec![servers],
+            };
+            let cut = Partition {
+                a: side(0..2, 0..5),
+                b: side(2..3, 5..10),
+                one_way,
+            };
+            let links = Links {
+                next: 0,
+                cuts: vec![cut],
+            };
+            let there = [
+                links.cut_between(0, 2),
+                links.cut_to_server(1, 5),
+                links.cut_to_node(4, 2),
+            ];
+            let back = [
+                links.cut_between(2, 1),
+                links.cut_to_server(2, 0),
+                links.cut_to_node(9, 0),
+            ];
             assert_eq!((there, back), ([true; 3], [!one_way; 3]));
             // Within a side, or with an end on neither side.
             assert!(!links.cut_between(0, 1) && !links.cut_to_server(0, 4));

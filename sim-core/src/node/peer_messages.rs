@@ -45,7 +45,11 @@ impl Postage {
     /// Of a message with `bytes`, of which a packet takes at most `packet_bytes`.
     pub const fn new(bytes: u64, packet_bytes: u64, loss: f64) -> Self {
         let packets = bytes.div_ceil(packet_bytes);
-        Self { packets, bytes: bytes + packets * PACKET_BYTES, loss }
+        Self {
+            packets,
+            bytes: bytes + packets * PACKET_BYTES,
+            loss,
+        }
     }
 }
 
@@ -61,7 +65,12 @@ pub struct PeerOutbox {
 impl PeerOutbox {
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::PeerNetwork, node);
-        Self { node: node.0, sequence: 0, stream, letters: Vec::new() }
+        Self {
+            node: node.0,
+            sequence: 0,
+            stream,
+            letters: Vec::new(),
+        }
     }
 
     pub fn send(
@@ -87,8 +96,15 @@ impl PeerOutbox {
             return;
         }
         let delay_ns = setup.between_nodes_ns([self.node, to], &mut self.stream);
-        let arrival = setup.ticks.quantum_from(quantum * setup.ticks.quantum_ns + delay_ns);
-        self.letters.push(Letter { to, arrival, sequence, payload });
+        let arrival = setup
+            .ticks
+            .quantum_from(quantum * setup.ticks.quantum_ns + delay_ns);
+        self.letters.push(Letter {
+            to,
+            arrival,
+            sequence,
+            payload,
+        });
     }
 }
 
@@ -101,12 +117,17 @@ pub struct PeerInbox {
 impl PeerInbox {
     /// Takes a message that has arrived; also returns its sender.
     pub fn take(&mut self, quantum: u64) -> Option<(u32, Payload)> {
-        let first = self.pending.first_entry().filter(|first| first.key().0 <= quantum)?;
+        let first = self
+            .pending
+            .first_entry()
+            .filter(|first| first.key().0 <= quantum)?;
         let ((_, from, _), payload) = first.remove_entry();
         Some((from, payload))
     }
 
     pub fn next_due(&self) -> Option<u64> {
-        self.pending.first_key_value().map(|(&(arrival, ..), _)| arrival)
+        self.pending
+            .first_key_value()
+            .map(|(&(arrival, ..), _)| arrival)
     }
 }

@@ -36,10 +36,21 @@ impl ActualState {
     pub fn new(setup: &Setup) -> Self {
         let state = |server| {
             let up = server < setup.configured;
-            State { up, was_up: up, restarts: false, leaving: !up, hangs: false, since: 0 }
+            State {
+                up,
+                was_up: up,
+                restarts: false,
+                leaving: !up,
+                hangs: false,
+                since: 0,
+            }
         };
         let servers = (0..setup.servers).map(state).collect();
-        Self { next: 0, servers, changed: Vec::new() }
+        Self {
+            next: 0,
+            servers,
+            changed: Vec::new(),
+        }
     }
 
     pub fn advance(&mut self, setup: &Setup, quantum: u64) {

@@ -74,17 +74,36 @@ impl NodeStatuses {
     pub fn new(setup: &Setup) -> Self {
         let (out, up): (Vec<u32>, Vec<u32>) =
             (0..setup.nodes).partition(|&node| joins_later(&setup.plan.nodes, node));
-        let entry = Entry { status: NodeStatus::Up, starts: 0, known_ns: 0 };
+        let entry = Entry {
+            status: NodeStatus::Up,
+            starts: 0,
+            known_ns: 0,
+        };
         let mut entries = vec![entry; setup.nodes as usize];
         for &node in &out {
             entries[node as usize].status = NodeStatus::Down;
         }
-        let first = |node| MembershipChange { quantum: 0, node, is_here: true, is_first: true };
-        Self { entries, out, turn: 0, next: 0, news: up.into_iter().map(first).collect() }
+        let first = |node| MembershipChange {
+            quantum: 0,
+            node,
+            is_here: true,
+            is_first: true,
+        };
+        Self {
+            entries,
+            out,
+            turn: 0,
+            next: 0,
+            news: up.into_iter().map(first).collect(),
+        }
     }
 
     pub fn next_quantum(&self, setup: &Setup) -> Option<u64> {
-        setup.plan.nodes.get(self.next).map(|planned| planned.quantum)
+        setup
+            .plan
+            .nodes
+            .get(self.next)
+            .map(|planned| planned.quantum)
     }
 
     /// Carries out the next planned change that is due; false if there is none. Calls `each` with every node concerned, the
@@ -95,15 +114,23 @@ impl NodeStatuses {
         quantum: u64,
         mut each: impl FnMut(u32, NodeChange, u32),
     ) -> bool {
-        let Some(planned) = setup.plan.nodes.get(self.next).filter(|p| p.quantum <= quantum) else {
+        let Some(planned) = setup
+            .plan
+            .nodes
+            .get(self.next)
+            .filter(|p| p.quantum <= quantum)
+        else {
             return false;
         };
         self.next += 1;
         let at_ns = quantum * setup.ticks.quantum_ns;
         let noticed_ns = at_ns.saturating_add(setup.failover_delay_ns);
         // Who has a load balancer of its own uses no other.
-        let [lost_until_ns, back_ns] =
-            if setup.callers_share() { [noticed_ns; 2] } else { [Nanos::MAX, at_ns] };
+        let [lost_until_ns, back_ns] = if setup.callers_share() {
+            [noticed_ns; 2]
+        } else {
+            [Nanos::MAX, at_ns]
+        };
         for node in planned.first..planned.end {
             let entry = &mut self.entries[node as usize];
             (entry.status, entry.known_ns) = match planned.change {
@@ -118,7 +145,12 @@ impl NodeStatuses {
                 self.out.insert(place, node);
             }
             let is_here = entry.status == NodeStatus::Up;
-            self.news.push(MembershipChange { quantum, node, is_here, is_first: false });
+            self.news.push(MembershipChange {
+                quantum,
+                node,
+                is_here,
+                is_first: false,
+            });
             each(node, planned.change, entry.starts);
         }
         true
@@ -127,7 +159,8 @@ impl NodeStatuses {
     /// Removes from `out` the nodes that take requests again at `start_ns`.
     pub fn settle(&mut self, start_ns: Nanos) {
         let entries = &self.entries;
-        self.out.retain(|&node| !entries[node as usize].takes_requests(start_ns));
+        self.out
+            .retain(|&node| !entries[node as usize].takes_requests(start_ns));
     }
 
     pub fn is_running(&self, node: u32) -> bool {
@@ -151,9 +184,18 @@ impl NodeStatuses {
         let mut in_turn = (0..nodes).map(|step| (self.turn + step) % nodes);
         let is_known = |&node: &u32| self.entries[node as usize].takes_requests(at_ns);
         // A node whose start has not been noticed is better than none.
-        let next = in_turn.clone().find(is_known).or_else(|| in_turn.find(|&n| self.is_up(n)));
-        let Some(next) = next else { return Destination::Nowhere };
+        let next = in_turn
+            .clone()
+            .find(is_known)
+            .or_else(|| in_turn.find(|&n| self.is_up(n)));
+        let Some(next) = next else {
+            return Destination::Nowhere;
+        };
         self.turn = (next + 1) % nodes;
-        if next == node { Destination::Here } else { Destination::At(next) }
+        if next == node {
+            Destination::Here
+        } else {
+            Destination::At(next)
+        }
     }
 }

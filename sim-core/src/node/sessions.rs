@@ -26,7 +26,11 @@ pub struct OpenSession {
 
 impl OpenSession {
     pub const fn new(number: u32) -> Self {
-        Self { session: Session { number, earlier: 0 }, key: None, conversation: None }
+        Self {
+            session: Session { number, earlier: 0 },
+            key: None,
+            conversation: None,
+        }
     }
 
     /// Makes a request one of this session, which may end with it.
@@ -38,14 +42,23 @@ impl OpenSession {
         if config.history {
             // Those of clients that do not wait for their answers are under way when the run begins, each as far as a usual one is.
             let is_old = self.session.earlier == 0 && config.count.is_some();
-            let goes_on = config.requests.filter(|_| is_old).map_or(0.0, |mean| 1.0 - mean.recip());
+            let goes_on = config
+                .requests
+                .filter(|_| is_old)
+                .map_or(0.0, |mean| 1.0 - mean.recip());
             let earlier = || libm::log(unit(mix(request.demand))) / libm::log(goes_on);
             let begun = || Conversation::new(request.demand, (earlier() as u32).into());
             request.demand = self.conversation.get_or_insert_with(begun).ask();
         }
-        if config.requests.is_some_and(|requests| unit(stream.next_u64()) * requests < 1.0) {
+        if config
+            .requests
+            .is_some_and(|requests| unit(stream.next_u64()) * requests < 1.0)
+        {
             let Session { number, earlier } = self.session;
-            self.session = Session { number, earlier: earlier + 1 };
+            self.session = Session {
+                number,
+                earlier: earlier + 1,
+            };
             (self.key, self.conversation) = (None, None);
         }
     }
@@ -69,11 +82,19 @@ impl OpenSessions {
             numbers.push(count + node.0);
         }
         let all = numbers.into_iter().map(OpenSession::new).collect();
-        Some(Self { config, all, stream: setup.node_stream(Purpose::Sessions, node) })
+        Some(Self {
+            config,
+            all,
+            stream: setup.node_stream(Purpose::Sessions, node),
+        })
     }
 
     pub fn assign(&mut self, requests: &mut [Arrival]) {
-        let Self { config, all, stream } = self;
+        let Self {
+            config,
+            all,
+            stream,
+        } = self;
         for request in requests {
             let place = below(stream, all.len() as u32);
             all[place as usize].ask(config, request, stream);
@@ -115,12 +136,26 @@ pub struct LastServers(BTreeMap<u32, Stay>);
 impl LastServers {
     /// Returns whether the last visit of the session was to another server; `None`: there was none.
     pub fn note(&mut self, setup: &Setup, visit: &Visit) -> Option<bool> {
-        let Visit { at_ns, session, server } = *visit;
-        let mut stay = Stay { session, server, since_ns: at_ns, last_ns: at_ns };
-        let before = self.0.get(&session.number).filter(|before| before.session == session);
+        let Visit {
+            at_ns,
+            session,
+            server,
+        } = *visit;
+        let mut stay = Stay {
+            session,
+            server,
+            since_ns: at_ns,
+            last_ns: at_ns,
+        };
+        let before = self
+            .0
+            .get(&session.number)
+            .filter(|before| before.session == session);
         let has_moved = before.map(|before| before.server != server);
         if let Some(before) = before.filter(|before| before.server == server)
-            && setup.sticky.is_none_or(|sticky| before.lasts(&sticky, at_ns))
+            && setup
+                .sticky
+                .is_none_or(|sticky| before.lasts(&sticky, at_ns))
         {
             stay.since_ns = before.since_ns;
         }
@@ -144,7 +179,10 @@ impl SessionNotes {
     }
 
     pub fn send(&mut self, setup: &Setup, visit: &Visit) {
-        if setup.sticky.is_some_and(|sticky| sticky.by == StickyBy::Table) {
+        if setup
+            .sticky
+            .is_some_and(|sticky| sticky.by == StickyBy::Table)
+        {
             self.table.note(setup, visit);
         }
     }
@@ -158,8 +196,14 @@ impl SessionNotes {
         candidates: &Candidates<'_>,
     ) -> Option<ServerId> {
         let sticky = setup.sticky.as_ref()?;
-        let LastServers(known) = if sticky.by == StickyBy::Table { &self.table } else { cookies };
-        let stay = known.get(&session.number).filter(|stay| stay.session == session)?;
+        let LastServers(known) = if sticky.by == StickyBy::Table {
+            &self.table
+        } else {
+            cookies
+        };
+        let stay = known
+            .get(&session.number)
+            .filter(|stay| stay.session == session)?;
         let server = stay.server.0;
         let is_kept = stay.lasts(sticky, candidates.at_ns())
             && (candidates.is_eligible(server, false)

@@ -44,9 +44,10 @@ impl Subset {
             listed.sort_by_cached_key(|&server| (hasher.server(server, 0), server));
         };
         match self.config {
-            SubsetConfig::Random { size } => {
-                Pool::of(sample(listed, size as usize, &mut self.stream), size as usize)
-            }
+            SubsetConfig::Random { size } => Pool::of(
+                sample(listed, size as usize, &mut self.stream),
+                size as usize,
+            ),
             SubsetConfig::Rendezvous { size } => {
                 sort(&self.preference);
                 Pool::of(listed, size as usize)
@@ -63,7 +64,12 @@ impl Subset {
 pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
     let mut is_listed = vec![false; setup.servers as usize];
     is_listed[..setup.configured as usize].fill(true);
-    for planned in setup.plan.servers.iter().take_while(|planned| planned.quantum <= quantum) {
+    for planned in setup
+        .plan
+        .servers
+        .iter()
+        .take_while(|planned| planned.quantum <= quantum)
+    {
         let servers = &mut is_listed[planned.first as usize..planned.end as usize];
         match planned.change {
             Change::Join => servers.fill(true),
@@ -71,13 +77,17 @@ pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
             _ => {}
         }
     }
-    (0..setup.servers).filter(|&server| is_listed[server as usize]).collect()
+    (0..setup.servers)
+        .filter(|&server| is_listed[server as usize])
+        .collect()
 }
 
 pub fn changes_on(setup: &Setup, quantum: u64) -> bool {
     let changes = &setup.plan.servers;
     let from = changes.partition_point(|planned| planned.quantum < quantum);
-    let mut here = changes[from..].iter().take_while(|planned| planned.quantum == quantum);
+    let mut here = changes[from..]
+        .iter()
+        .take_while(|planned| planned.quantum == quantum);
     here.any(|planned| matches!(planned.change, Change::Join | Change::Leave))
 }
 
@@ -93,7 +103,9 @@ mod tests {
         (scenario.subset, scenario.nodes.count, scenario.seed) = (Some(config), nodes, seed);
         let setup = Setup::new(&scenario, 0, 0);
         let subsets = (0..nodes).filter_map(|node| Subset::new(&setup, NodeId(node)));
-        subsets.map(|mut subset| subset.pick(&setup, (0..servers).collect())).collect()
+        subsets
+            .map(|mut subset| subset.pick(&setup, (0..servers).collect()))
+            .collect()
     }
 
     /// Published: the number of load balancers per server has the coefficient of variation
@@ -101,18 +113,30 @@ mod tests {
     #[test]
     fn random_subsets_spread_connections_as_published() {
         for (size, cv) in [(5, 0.436), (25, 0.173)] {
-            for config in [SubsetConfig::Random { size }, SubsetConfig::Rendezvous { size }] {
+            for config in [
+                SubsetConfig::Random { size },
+                SubsetConfig::Rendezvous { size },
+            ] {
                 let mean = f64::from(size);
                 let variance = |seed| {
                     let mut counts = [0.0; 100];
                     for pool in pools(config, 100, seed, 100) {
                         assert_eq!(pool.members.len(), size as usize);
-                        pool.members.iter().for_each(|&server| counts[server as usize] += 1.0);
+                        pool.members
+                            .iter()
+                            .for_each(|&server| counts[server as usize] += 1.0);
                     }
-                    counts.iter().map(|count| (count - mean).powi(2)).sum::<f64>() / 99.0
+                    counts
+                        .iter()
+                        .map(|count| (count - mean).powi(2))
+                        .sum::<f64>()
+                        / 99.0
                 };
                 let found = ((0..60).map(variance).sum::<f64>() / 60.0).sqrt() / mean;
-                assert!((found / cv - 1.0).abs() < 0.06, "{config:?}: {found} for {cv}");
+                assert!(
+                    (found / cv - 1.0).abs() < 0.06,
+                    "{config:?}: {found} for {cv}"
+                );
             }
         }
     }
@@ -120,13 +144,22 @@ mod tests {
     /// The parts that all load balancers have of a server add up to the same for every server.
     #[test]
     fn apertures_cover_the_circle_evenly() {
-        for (nodes, servers, aperture) in
-            [(3, 20, 12), (7, 20, 12), (10, 1_000, 12), (4, 5, 12), (1, 100, 12), (13, 100, 1)]
-        {
+        for (nodes, servers, aperture) in [
+            (3, 20, 12),
+            (7, 20, 12),
+            (10, 1_000, 12),
+            (4, 5, 12),
+            (1, 100, 12),
+            (13, 100, 1),
+        ] {
             let mut parts = vec![0; servers as usize];
             let config = SubsetConfig::DeterministicAperture { aperture };
             for pool in pools(config, nodes, 9, servers) {
-                let Slice { piece, from, length } = pool.slice.unwrap();
+                let Slice {
+                    piece,
+                    from,
+                    length,
+                } = pool.slice.unwrap();
                 for point in from..from + length {
                     let place = (point / piece) as usize % pool.members.len();
                     parts[pool.members[place] as usize] += 1;
@@ -135,7 +168,11 @@ mod tests {
             }
             // So many slices over every point, each `nodes` fractions of a server.
             let width = (aperture * nodes).div_ceil(servers).min(nodes);
-            assert_eq!(parts, vec![width * nodes; servers as usize], "{nodes} {servers}");
+            assert_eq!(
+                parts,
+                vec![width * nodes; servers as usize],
+                "{nodes} {servers}"
+            );
         }
     }
 
@@ -144,7 +181,10 @@ mod tests {
         let config = SubsetConfig::Rendezvous { size: 10 };
         let [before, after] = [100, 99].map(|servers| pools(config, 50, 4, servers));
         for (before, after) in before.iter().zip(&after) {
-            let lost = before.members.iter().filter(|server| !after.members.contains(server));
+            let lost = before
+                .members
+                .iter()
+                .filter(|server| !after.members.contains(server));
             assert!(lost.eq(before.members.iter().filter(|&&server| server == 99)));
         }
     }

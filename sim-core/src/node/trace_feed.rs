@@ -40,7 +40,9 @@ impl TraceFeed {
             feed.source = Some(source.ok_or(RunError::NoTrace)?);
             feed.read();
             let first_ns = feed.next_ns().unwrap_or(0);
-            config.check_start(first_ns, scenario.duration_ns).map_err(RunError::Trace)?;
+            config
+                .check_start(first_ns, scenario.duration_ns)
+                .map_err(RunError::Trace)?;
         }
         feed.take_error().map_or(Ok(feed), Err)
     }
@@ -62,7 +64,10 @@ impl TraceFeed {
     }
 
     fn read(&mut self) {
-        let record = self.source.as_mut().map_or(Ok(None), |source| source.next());
+        let record = self
+            .source
+            .as_mut()
+            .map_or(Ok(None), |source| source.next());
         self.next = record.unwrap_or_else(|message| {
             self.error = Some(RunError::Trace(message));
             None

@@ -43,9 +43,15 @@ pub struct Arrival {
 
 impl Traffic {
     pub fn new(setup: &Setup, arrivals: &Arrivals, node: NodeId) -> Self {
-        let Setup { seed, replication, .. } = *setup;
+        let Setup {
+            seed, replication, ..
+        } = *setup;
         // Servers of another fleet are the clients.
-        let arrivals = if setup.callers.is_some() { &Arrivals::Nothing } else { arrivals };
+        let arrivals = if setup.callers.is_some() {
+            &Arrivals::Nothing
+        } else {
+            arrivals
+        };
         let coming_back = setup.plan.reconnects.iter().flat_map(|own| {
             let gap_ns = own.within_ns / Nanos::from(own.clients.max(1));
             let clients = setup.split.numbers_of(node.0, own.clients).into_iter();
@@ -60,7 +66,9 @@ impl Traffic {
             trace: VecDeque::new(),
             next_ns: Nanos::MAX,
             demand: setup.node_stream(Purpose::Demand, node),
-            keys: setup.keys.map(|keys| (keys, setup.node_stream(Purpose::Keys, node))),
+            keys: setup
+                .keys
+                .map(|keys| (keys, setup.node_stream(Purpose::Keys, node))),
             sessions: OpenSessions::new(setup, node),
             node: node.0,
             handed: Vec::new(),
@@ -76,7 +84,9 @@ impl Traffic {
     }
 
     pub fn next_client_ns(&self) -> Nanos {
-        self.clients.as_ref().map_or(Nanos::MAX, |clients| clients.next_ns())
+        self.clients
+            .as_ref()
+            .map_or(Nanos::MAX, |clients| clients.next_ns())
     }
 
     pub const fn is_quiet_before(&self, end_ns: Nanos) -> bool {
@@ -90,14 +100,21 @@ impl Traffic {
         let from = out.len();
         if let Some(process) = &mut self.process {
             self.next_ns = process.take_before(self.next_ns, end_ns, |at_ns| {
-                out.push(Arrival { at_ns, ..Arrival::default() });
+                out.push(Arrival {
+                    at_ns,
+                    ..Arrival::default()
+                });
             });
             // A second loop: the states of two streams do not fit into the registers.
             let mut bits = self.demand.clone();
-            out[from..].iter_mut().for_each(|arrival| arrival.demand = bits.next_u64());
+            out[from..]
+                .iter_mut()
+                .for_each(|arrival| arrival.demand = bits.next_u64());
             self.demand = bits;
             if let Some((keys, stream)) = &mut self.keys {
-                out[from..].iter_mut().for_each(|arrival| arrival.key = keys.draw(stream));
+                out[from..]
+                    .iter_mut()
+                    .for_each(|arrival| arrival.key = keys.draw(stream));
             }
             if let Some(sessions) = &mut self.sessions {
                 sessions.assign(&mut out[from..]);
@@ -130,16 +147,27 @@ impl Traffic {
     pub fn take(&mut self) -> Arrival {
         if let (Some(process), None, None) = (&mut self.process, &self.keys, &self.sessions) {
             let at_ns = std::mem::replace(&mut self.next_ns, process.next_ns());
-            return Arrival { at_ns, demand: self.demand.next_u64(), ..Arrival::default() };
+            return Arrival {
+                at_ns,
+                demand: self.demand.next_u64(),
+                ..Arrival::default()
+            };
         }
         self.take_with_details()
     }
 
     fn take_with_details(&mut self) -> Arrival {
         let bits = self.demand.next_u64();
-        let drawn = self.keys.as_mut().map_or(0, |(keys, stream)| keys.draw(stream));
-        let mut arrival =
-            Arrival { at_ns: self.next_ns, demand: bits, key: drawn, ..Arrival::default() };
+        let drawn = self
+            .keys
+            .as_mut()
+            .map_or(0, |(keys, stream)| keys.draw(stream));
+        let mut arrival = Arrival {
+            at_ns: self.next_ns,
+            demand: bits,
+            key: drawn,
+            ..Arrival::default()
+        };
         if let Some(record) = self.trace.pop_front() {
             arrival.demand = record.service_ns.unwrap_or(bits);
             if let Some(prompt) = record.prompt {

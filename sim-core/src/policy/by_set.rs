@@ -60,7 +60,11 @@ impl Borrowed {
             count if mean < low => count.saturating_sub(1),
             count => count,
         };
-        *self = Self { count: self.count, next_ns: at_ns + BAND_INTERVAL_NS, ..Self::default() };
+        *self = Self {
+            count: self.count,
+            next_ns: at_ns + BAND_INTERVAL_NS,
+            ..Self::default()
+        };
     }
 }
 
@@ -69,9 +73,13 @@ impl BySet {
         // Some may be empty.
         let (count, home) = match &sets.rule {
             SetRule::Zones(_, zones) => (zones.names.len(), zones.of_nodes[node.0 as usize].into()),
-            SetRule::Tiers { .. } | SetRule::Roles => {
-                (sets.of.iter().max().map_or(0, |&last| usize::from(last) + 1), 0)
-            }
+            SetRule::Tiers { .. } | SetRule::Roles => (
+                sets.of
+                    .iter()
+                    .max()
+                    .map_or(0, |&last| usize::from(last) + 1),
+                0,
+            ),
         };
         let build = |set| {
             let mut policy = fleet.policy.build(fleet, node, stream);
@@ -117,8 +125,13 @@ impl BySet {
         let is_there = |server: &u32| candidates.is_there(*server);
         let count = |pool: &Pool| {
             let all = || pool.members.iter().copied().filter(is_there);
-            let healthy = all().filter(|&server| candidates.is_available(server)).count() as u32;
-            SetState { healthy, all: all().count() as u32 }
+            let healthy = all()
+                .filter(|&server| candidates.is_available(server))
+                .count() as u32;
+            SetState {
+                healthy,
+                all: all().count() as u32,
+            }
         };
         let states: Vec<SetState> = self.pools.iter().map(count).collect();
         let shares = self.share_out(&states, candidates);
@@ -140,7 +153,10 @@ impl BySet {
 
     fn share_out(&mut self, states: &[SetState], candidates: &Candidates<'_>) -> Vec<Share> {
         let (rule, zones) = match &self.sets.rule {
-            SetRule::Tiers { overprovisioning, panic } => {
+            SetRule::Tiers {
+                overprovisioning,
+                panic,
+            } => {
                 return share_out(states, *overprovisioning, *panic);
             }
             SetRule::Zones(rule, zones) => (rule, zones),
@@ -153,10 +169,15 @@ impl BySet {
             let mean = f64::from(load) / f64::from(states[self.home].healthy.max(1));
             let all: u32 = states.iter().map(|state| state.healthy).sum();
             let others = all - states[self.home].healthy;
-            self.borrowed.update([low, high], mean, candidates.at_ns(), others);
+            self.borrowed
+                .update([low, high], mean, candidates.at_ns(), others);
         }
         // In a panic, zones do not count.
-        let rule = if candidates.panics() { &ZoneRule::All } else { rule };
+        let rule = if candidates.panics() {
+            &ZoneRule::All
+        } else {
+            rule
+        };
         let shares = rule.share_out(&Situation {
             names: &zones.names,
             servers: states,
@@ -165,7 +186,13 @@ impl BySet {
             home: self.home,
             borrowed: self.borrowed.count,
         });
-        shares.into_iter().map(|share| Share { share, panics: false }).collect()
+        shares
+            .into_iter()
+            .map(|share| Share {
+                share,
+                panics: false,
+            })
+            .collect()
     }
 
     /// The policy of the set drawn last, and its candidates; `None` without servers.
@@ -173,10 +200,23 @@ impl BySet {
         &'a mut self,
         candidates: &Candidates<'a>,
     ) -> Option<(&'a mut SelectionIndex, Candidates<'a>)> {
-        let Self { sets, policies, shares, pools, changes, newest: set, .. } = self;
+        let Self {
+            sets,
+            policies,
+            shares,
+            pools,
+            changes,
+            newest: set,
+            ..
+        } = self;
         let elsewhere = changes.iter().sum::<u64>() - changes[*set];
         let panics = shares[*set].panics;
-        let scope = Scope { of: &sets.of, set: *set as u8, panics, elsewhere };
+        let scope = Scope {
+            of: &sets.of,
+            set: *set as u8,
+            panics,
+            elsewhere,
+        };
         let within = candidates.within_set(scope, &pools[*set]);
         (within.choosable() > 0).then_some((&mut policies[*set], within))
     }
@@ -228,7 +268,9 @@ impl Policy for BySet {
     }
 
     fn ask(&mut self, prompt: u64) {
-        self.policies.iter_mut().for_each(|policy| policy.ask(prompt));
+        self.policies
+            .iter_mut()
+            .for_each(|policy| policy.ask(prompt));
     }
 
     fn ask_for_decoder(&mut self, decodes: bool) {

@@ -23,11 +23,19 @@ settings! {
 
 impl Parameters for C3Config {
     fn needs(&self) -> Needs {
-        Needs { feedback: true, timed_answers: true, ..Needs::default() }
+        Needs {
+            feedback: true,
+            timed_answers: true,
+            ..Needs::default()
+        }
     }
 
     fn growth(&self) -> Growth {
-        if self.replicas.is_none() { Growth::Linear } else { Growth::Small }
+        if self.replicas.is_none() {
+            Growth::Linear
+        } else {
+            Growth::Small
+        }
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
@@ -75,14 +83,21 @@ impl Policy for C3 {
         let gate = self.config.capacity_gate;
         self.compared.clear();
         if self.config.replicas.is_none() {
-            self.compared.extend(candidates.eligible(gate).map(ServerId));
+            self.compared
+                .extend(candidates.eligible(gate).map(ServerId));
         }
         for _ in 0..self.config.replicas.unwrap_or(0) {
             let drawn = candidates.draw_other(gate, &self.compared, stream);
             let Some(server) = drawn else { break };
             self.compared.push(ServerId(server));
         }
-        let Self { config, nodes, means, compared, .. } = self;
+        let Self {
+            config,
+            nodes,
+            means,
+            compared,
+            ..
+        } = self;
         let score =
             |server: &ServerId| means[server.index()].score(candidates.state(server.0).own, *nodes);
         let scored = compared.iter().map(|server| (score(server), *server));
@@ -97,7 +112,11 @@ impl Policy for C3 {
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         if response.is_ok() {
             let response_ns = response.took_ns() as f64;
-            add(&mut self.means[server.index()].response_ns, self.config.alpha, response_ns);
+            add(
+                &mut self.means[server.index()].response_ns,
+                self.config.alpha,
+                response_ns,
+            );
         }
     }
 

@@ -35,7 +35,12 @@ settings! {
 impl Parameters for CacheAwareConfig {
     fn needs(&self) -> Needs {
         let memory = self.hears.then_some(Listeners::All);
-        Needs { keys: true, prompts: true, memory, ..Needs::default() }
+        Needs {
+            keys: true,
+            prompts: true,
+            memory,
+            ..Needs::default()
+        }
     }
 
     fn growth(&self) -> Growth {
@@ -86,7 +91,12 @@ struct Owned {
 impl Owners {
     fn new(fleet: &Fleet) -> Self {
         let forgotten = vec![0; fleet.servers as usize];
-        Self { parts: fleet.parts.clone(), known: Recent::default(), used: 0, forgotten }
+        Self {
+            parts: fleet.parts.clone(),
+            known: Recent::default(),
+            used: 0,
+            forgotten,
+        }
     }
 
     fn is_valid(&self, owned: &Owned) -> bool {
@@ -104,7 +114,11 @@ impl Owners {
     }
 
     fn keep(&mut self, server: u32, prompt: u64) {
-        let new = |size| Owned { server, forgotten: self.forgotten[server as usize], size };
+        let new = |size| Owned {
+            server,
+            forgotten: self.forgotten[server as usize],
+            size,
+        };
         for (name, size) in self.parts.of(self.parts.asked(prompt)).rev() {
             let mut added = 0;
             let owned = self.known.renew(name, || {
@@ -118,7 +132,9 @@ impl Owners {
         }
         while self.used > TREE_MAX * self.forgotten.len() as u64 {
             let oldest = self.known.from_oldest().next().map(|(name, _)| name);
-            let Some(owned) = oldest.and_then(|name| self.known.remove(name)) else { break };
+            let Some(owned) = oldest.and_then(|name| self.known.remove(name)) else {
+                break;
+            };
             self.used -= u64::from(owned.size);
         }
     }
@@ -131,7 +147,9 @@ impl CacheAware {
         servers: impl Iterator<Item = u32>,
         busy: impl Fn(u32) -> (u32, u32),
     ) -> Option<u32> {
-        let Self { prompts, prompt, .. } = self;
+        let Self {
+            prompts, prompt, ..
+        } = self;
         let (found, server) = if self.config.hears {
             let found = servers.map(|server| (prompts.found(server, *prompt), server));
             found.min_by_key(|&(found, server)| (Reverse(found), busy(server)))?
@@ -145,17 +163,37 @@ impl CacheAware {
 
 impl Policy for CacheAware {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let CacheAwareConfig { difference, ratio, prefers_fewer, capacity_gate, .. } = self.config;
+        let CacheAwareConfig {
+            difference,
+            ratio,
+            prefers_fewer,
+            capacity_gate,
+            ..
+        } = self.config;
         let all = || candidates.eligible(capacity_gate);
         let own = |server: u32| candidates.state(server).own;
-        let busy =
-            |server: u32| (own(server), if prefers_fewer { self.had[server as usize] } else { 0 });
+        let busy = |server: u32| {
+            (
+                own(server),
+                if prefers_fewer {
+                    self.had[server as usize]
+                } else {
+                    0
+                },
+            )
+        };
         let least = all().min_by_key(|&server| busy(server))?;
         let most = all().map(own).max()?;
         let is_uneven =
             most - own(least) > difference && f64::from(most) > ratio * f64::from(own(least));
-        let closest = if is_uneven { None } else { self.closest(all(), busy) };
-        let Some(server) = closest else { return Some(ServerId(least)) };
+        let closest = if is_uneven {
+            None
+        } else {
+            self.closest(all(), busy)
+        };
+        let Some(server) = closest else {
+            return Some(ServerId(least));
+        };
         if candidates.is_eligible(server, capacity_gate) {
             return Some(ServerId(server));
         }

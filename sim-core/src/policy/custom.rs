@@ -42,13 +42,20 @@ impl CustomPolicy {
             name != "preset" && PolicyConfig::called(name).is_none(),
             "there is a built-in policy `{name}`: give yours another name"
         );
-        Self { name, about, parameters: Box::new(parameters) }
+        Self {
+            name,
+            about,
+            parameters: Box::new(parameters),
+        }
     }
 }
 
 impl Clone for CustomPolicy {
     fn clone(&self) -> Self {
-        Self { parameters: self.parameters.copy(), ..*self }
+        Self {
+            parameters: self.parameters.copy(),
+            ..*self
+        }
     }
 }
 
@@ -79,7 +86,14 @@ mod tests {
     fn parse(text: &str, overrides: &[(String, String)]) -> Result<Scenario, String> {
         let custom = &[CustomPolicy::new("mine", "", MineConfig::default())];
         let read = &|_: &str| Err(String::new());
-        let source = Source { text, overrides, read, metrics: None, check: None, custom };
+        let source = Source {
+            text,
+            overrides,
+            read,
+            metrics: None,
+            check: None,
+            custom,
+        };
         source.parse().map_err(|errors| {
             let fix = errors[0].fix.as_deref().unwrap_or_default();
             format!("{}: {} {fix}", errors[0].key, errors[0].problem)
@@ -94,23 +108,50 @@ mod tests {
                     service.constant.mean = \"1ms\"\n";
         for (policy, overridden, expected) in [
             ("\"mine\"", "", "mine samples=2"),
-            ("[\"mine\", \"random\"]", "", "mine samples=2, random capacity_gate=false"),
+            (
+                "[\"mine\", \"random\"]",
+                "",
+                "mine samples=2, random capacity_gate=false",
+            ),
             ("{ mine = { samples = 3 } }", "", "mine samples=3"),
-            ("{ mine = {}, preset = \"envoy_random\" }", "random", "random capacity_gate=false"),
+            (
+                "{ mine = {}, preset = \"envoy_random\" }",
+                "random",
+                "random capacity_gate=false",
+            ),
             ("\"random\"", "{ mine = { samples = 4 } }", "mine samples=4"),
-            ("\"nine\"", "", "policy: unknown choice did you mean \"mine\"?"),
+            (
+                "\"nine\"",
+                "",
+                "policy: unknown choice did you mean \"mine\"?",
+            ),
             (
                 "{ mine = { sample = 3 } }",
                 "",
                 "policy.mine.sample: unknown key did you mean `samples`?",
             ),
-            ("{ mine = { samples = 10 } }", "", "policy.mine.samples: is out of range "),
+            (
+                "{ mine = { samples = 10 } }",
+                "",
+                "policy.mine.samples: is out of range ",
+            ),
         ] {
             let text = format!("policy = {policy}\n{rest}");
             let overrides = [("policy".to_owned(), overridden.to_owned())];
-            let scenario = parse(&text, if overridden.is_empty() { &[] } else { &overrides });
+            let scenario = parse(
+                &text,
+                if overridden.is_empty() {
+                    &[]
+                } else {
+                    &overrides
+                },
+            );
             let found = scenario.map(|scenario| {
-                assert_eq!(parse(&scenario.to_toml(), &[]).as_ref(), Ok(&scenario), "{policy}");
+                assert_eq!(
+                    parse(&scenario.to_toml(), &[]).as_ref(),
+                    Ok(&scenario),
+                    "{policy}"
+                );
                 let policies = scenario.policies.iter();
                 let policies =
                     policies.map(|policy| format!("{} {}", policy.name(), policy.params()));

@@ -54,7 +54,13 @@ impl Parameters for EdfWeightedRoundRobinConfig {
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
-        boxed(Schedule::new(fleet, &self.weights, self.schedule, 0.0, stream))
+        boxed(Schedule::new(
+            fleet,
+            &self.weights,
+            self.schedule,
+            0.0,
+            stream,
+        ))
     }
 }
 
@@ -79,23 +85,47 @@ impl Schedule {
         bias: f64,
         stream: &mut Stream,
     ) -> Self {
-        let seed = if config.random_start == Some(false) { 0 } else { stream.next_u32() };
+        let seed = if config.random_start == Some(false) {
+            0
+        } else {
+            stream.next_u32()
+        };
         let weights = Weights::new(fleet, weights);
-        Self { weights, edf: Edf::new(&[], 0), heap: Heap::default(), config, seed, bias }
+        Self {
+            weights,
+            edf: Edf::new(&[], 0),
+            heap: Heap::default(),
+            config,
+            seed,
+            bias,
+        }
     }
 }
 
 impl Policy for Schedule {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let Self { weights, edf, heap, config, seed, bias } = self;
+        let Self {
+            weights,
+            edf,
+            heap,
+            config,
+            seed,
+            bias,
+        } = self;
         let in_heap = config.ties == TurnTies::Heap;
         if weights.update(candidates) {
             weights.fill_with_median();
-            let all: Vec<f64> = (0..weights.members.len).map(|place| weights.at(place)).collect();
+            let all: Vec<f64> = (0..weights.members.len)
+                .map(|place| weights.at(place))
+                .collect();
             if in_heap {
                 *heap = Heap::new(&all, *seed);
             }
-            let most = if config.random_start.is_none() { weights.members.len } else { START_MAX };
+            let most = if config.random_start.is_none() {
+                weights.members.len
+            } else {
+                START_MAX
+            };
             *edf = Edf::new(&all, seed.checked_rem(most).unwrap_or(0));
         }
         let server = |place| weights.members.server(place);
@@ -107,8 +137,11 @@ impl Policy for Schedule {
             weight / libm::pow(f64::from(candidates.state(server(place)).own) + 1.0, *bias)
         };
         let is_eligible = |place| candidates.is_eligible(server(place), config.capacity_gate);
-        let picked =
-            if in_heap { heap.pick(weight, is_eligible) } else { edf.pick(weight, is_eligible) };
+        let picked = if in_heap {
+            heap.pick(weight, is_eligible)
+        } else {
+            edf.pick(weight, is_eligible)
+        };
         picked.map(|place| ServerId(server(place)))
     }
 
@@ -129,20 +162,33 @@ impl Edf {
     /// Servers `0..n` with these weights, above 0, after so many selections.
     fn new(weights: &[f64], selections: u32) -> Self {
         let order = Tournament::new(weights.len());
-        let mut edf = Self { order, now: 0.0, entries: 1.0 };
+        let mut edf = Self {
+            order,
+            now: 0.0,
+            entries: 1.0,
+        };
         let time = f64::from(selections) / weights.iter().sum::<f64>();
         let mut left = selections;
         for (server, weight) in (0..).zip(weights) {
             // The turns before `time`: rounding must not add one.
             let turns = (time * weight).floor();
-            let turns = if turns / weight < time { turns } else { (turns - 1.0).max(0.0) };
+            let turns = if turns / weight < time {
+                turns
+            } else {
+                (turns - 1.0).max(0.0)
+            };
             left = left.saturating_sub(turns as u32);
             let last = turns / weight;
             edf.now = edf.now.max(last);
             // Of equal deadlines that of the longest turn was entered first.
-            edf.order.set(server, Some(((turns + 1.0) / weight, last - time)));
+            edf.order
+                .set(server, Some(((turns + 1.0) / weight, last - time)));
         }
-        while left > 0 && edf.pick(|server| weights[server as usize], |_| true).is_some() {
+        while left > 0
+            && edf
+                .pick(|server| weights[server as usize], |_| true)
+                .is_some()
+        {
             left -= 1;
         }
         edf
@@ -172,7 +218,8 @@ impl Edf {
     fn pass(&mut self, server: u32, weight: f64) {
         let (deadline, _) = self.order.at(server).unwrap_or_default();
         self.now = self.now.max(deadline);
-        self.order.set(server, Some((self.now + 1.0 / weight, self.entries)));
+        self.order
+            .set(server, Some((self.now + 1.0 / weight, self.entries)));
         self.entries += 1.0;
     }
 }
@@ -249,7 +296,9 @@ mod tests {
     #[test]
     fn turns_in_a_heap_change_their_order() {
         let mut heap = Heap::new(&[1.0; 10], 0);
-        let turns: Vec<_> = (0..30).filter_map(|_| heap.pick(|_| 1.0, |_| true)).collect();
+        let turns: Vec<_> = (0..30)
+            .filter_map(|_| heap.pick(|_| 1.0, |_| true))
+            .collect();
         assert_eq!(turns[..10], [0, 9, 1, 3, 7, 8, 4, 2, 5, 6]);
         assert_eq!(turns[10..20], [5, 6, 7, 1, 0, 9, 3, 2, 8, 4]);
         assert_eq!(turns[20..], [8, 4, 0, 7, 5, 6, 1, 2, 9, 3]);

@@ -17,8 +17,15 @@ use super::view::sets::Zones;
 use crate::base::text::lasting;
 use crate::document::prelude::{Item, SettingsReader, Special, Written, nearest, text};
 
-const VARIABLES: [&str; 7] =
-    ["active", "load", "latency_ms", "age_ms", "weight", "capacity", "same_zone"];
+const VARIABLES: [&str; 7] = [
+    "active",
+    "load",
+    "latency_ms",
+    "age_ms",
+    "weight",
+    "capacity",
+    "same_zone",
+];
 /// Those that only heartbeats tell.
 const REPORTED: [&str; 3] = ["load", "latency_ms", "age_ms"];
 const FUNCTIONS: [&str; 7] = ["min", "max", "abs", "floor", "sqrt", "ln", "exp"];
@@ -38,11 +45,18 @@ settings! {
 
 impl Parameters for ExpressionConfig {
     fn needs(&self) -> Needs {
-        Needs { heartbeats: self.lowest.is_reported, ..Needs::default() }
+        Needs {
+            heartbeats: self.lowest.is_reported,
+            ..Needs::default()
+        }
     }
 
     fn growth(&self) -> Growth {
-        if self.lowest.ages && self.choices.is_none() { Growth::Linear } else { Growth::Small }
+        if self.lowest.ages && self.choices.is_none() {
+            Growth::Linear
+        } else {
+            Growth::Small
+        }
     }
 
     fn build(&self, fleet: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
@@ -51,13 +65,26 @@ impl Parameters for ExpressionConfig {
         let (weights, quantum_ns) = (Arc::clone(&fleet.weights), fleet.ticks.quantum_ns);
         boxed(Lowest {
             config: self.clone(),
-            known: Known { weights, zones: fleet.zones.as_ref().map(zones), quantum_ns },
+            known: Known {
+                weights,
+                zones: fleet.zones.as_ref().map(zones),
+                quantum_ns,
+            },
             ranking: is_ranked.then(|| Ranking::new(fleet, Winner::First)),
             // Each load balancer begins in an order of its own.
-            turns: (0..fleet.servers).map(|_| stream.next_u32().into()).collect(),
+            turns: (0..fleet.servers)
+                .map(|_| stream.next_u32().into())
+                .collect(),
             turn: u32::MAX.into(),
             drawn: Vec::new(),
-            values: vec![[None; 2]; if self.lowest.ages { 0 } else { fleet.servers as usize }],
+            values: vec![
+                [None; 2];
+                if self.lowest.ages {
+                    0
+                } else {
+                    fleet.servers as usize
+                }
+            ],
         })
     }
 }
@@ -98,9 +125,11 @@ impl Known {
             }
             "weight" => self.weights[server as usize],
             "capacity" => state.capacity.into(),
-            "same_zone" => {
-                self.zones.as_ref().is_none_or(|(of, home)| of[server as usize] == *home).into()
-            }
+            "same_zone" => self
+                .zones
+                .as_ref()
+                .is_none_or(|(of, home)| of[server as usize] == *home)
+                .into(),
             _ => return None,
         })
     }
@@ -108,17 +137,31 @@ impl Known {
 
 impl Policy for Lowest {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let Self { config, known, ranking, turns, drawn, values, .. } = self;
+        let Self {
+            config,
+            known,
+            ranking,
+            turns,
+            drawn,
+            values,
+            ..
+        } = self;
         let gate = config.capacity_gate;
         let mut key = |server: u32| {
-            let value = || config.lowest.value(|name| known.variable(name, candidates, server));
+            let value = || {
+                config
+                    .lowest
+                    .value(|name| known.variable(name, candidates, server))
+            };
             let state = *candidates.state(server);
-            let value =
-                match values.get_mut(server as usize).map(|own| &mut own[state.own as usize % 2]) {
-                    Some(Some((before, value))) if *before == state => *value,
-                    Some(last) => last.insert((state, value())).1,
-                    None => value(),
-                };
+            let value = match values
+                .get_mut(server as usize)
+                .map(|own| &mut own[state.own as usize % 2])
+            {
+                Some(Some((before, value))) if *before == state => *value,
+                Some(last) => last.insert((state, value())).1,
+                None => value(),
+            };
             (value, turns[server as usize])
         };
         if let Some(ranking) = ranking {
@@ -176,17 +219,26 @@ impl Expression {
         let code = || vec![Instruction::default(); text.len() + 1];
         nanoexpr::compile::<Real, 12>(text, &mut code())?;
         // Names are looked up when they are reached. With sums in place of conditions all are, at the same places.
-        let sums = text.replace(['?', ':'], "+").replace("&&", "+ ").replace("||", "+ ");
+        let sums = text
+            .replace(['?', ':'], "+")
+            .replace("&&", "+ ")
+            .replace("||", "+ ");
         let used = RefCell::new(Vec::new());
         let variable = |name: &str| {
-            used.borrow_mut().push(*VARIABLES.iter().find(|known| **known == name)?);
+            used.borrow_mut()
+                .push(*VARIABLES.iter().find(|known| **known == name)?);
             Some(Real(1.0))
         };
         nanoexpr::evaluate_with(&sums, &(Variables(variable), Mathematics))?;
         let (text, used) = (lasting(text), used.take());
         let program = nanoexpr::compile(text, code().leak())?;
         let is_reported = used.iter().any(|name| REPORTED.contains(name));
-        let new = Self { text, program, is_reported, ages: used.contains(&"age_ms") };
+        let new = Self {
+            text,
+            program,
+            is_reported,
+            ages: used.contains(&"age_ms"),
+        };
         compiled.insert(text, new);
         Ok(new)
     }
@@ -214,7 +266,10 @@ impl Expression {
                 ("2 to 8 for min and max, 1 for the others".to_owned(), None)
             }
             ErrorKind::TooDeep | ErrorKind::TooLong => ("12 open operations".to_owned(), None),
-            _ => ("numbers, names, ( ) + - * / % ^ < <= > >= == != && || ! a ? b : c".into(), None),
+            _ => (
+                "numbers, names, ( ) + - * / % ^ < <= > >= == != && || ! a ? b : c".into(),
+                None,
+            ),
         };
         let error = reader.refuse_at(&item.path, Some(&place), kind.description());
         error.allowed = Some(allowed);
@@ -225,7 +280,9 @@ impl Expression {
     #[inline]
     fn value(&self, variable: impl Fn(&str) -> Option<f64>) -> f64 {
         let variables = Variables(|name: &str| variable(name).map(Real));
-        self.program.evaluate(&(variables, Mathematics)).map_or(f64::INFINITY, Real::ordered)
+        self.program
+            .evaluate(&(variables, Mathematics))
+            .map_or(f64::INFINITY, Real::ordered)
     }
 }
 
@@ -248,7 +305,11 @@ struct Real(f64);
 impl Real {
     /// What is no number counts as infinity. Its sign differs between platforms.
     const fn ordered(self) -> f64 {
-        if self.0.is_nan() { f64::INFINITY } else { self.0 }
+        if self.0.is_nan() {
+            f64::INFINITY
+        } else {
+            self.0
+        }
     }
 }
 
@@ -274,7 +335,9 @@ impl Number for Real {
     }
 
     fn compare(self, other: Self) -> Result<Ordering, ErrorKind> {
-        self.ordered().partial_cmp(&other.ordered()).ok_or(ErrorKind::Domain)
+        self.ordered()
+            .partial_cmp(&other.ordered())
+            .ok_or(ErrorKind::Domain)
     }
 
     fn from_bool(value: bool) -> Result<Self, ErrorKind> {
@@ -301,7 +364,11 @@ impl Context<Real> for Mathematics {
             ("sqrt", [Real(x)]) => x.sqrt(),
             ("ln", [Real(x)]) => libm::log(*x),
             ("exp", [Real(x)]) => libm::exp(*x),
-            _ => return FUNCTIONS.contains(&name).then_some(Err(ErrorKind::ArgumentCount)),
+            _ => {
+                return FUNCTIONS
+                    .contains(&name)
+                    .then_some(Err(ErrorKind::ArgumentCount));
+            }
         })))
     }
 }
@@ -316,16 +383,35 @@ mod tests {
     fn values_are_those_of_the_server_and_no_number_is_infinity() {
         let mut view = view(2, 4);
         view.states[ServerId(1)].own = 2;
-        let report = Report { server: 1, version: 1, sent_quantum: 3, ..Report::default() };
-        view.merge(&Report { load: 5, capacity: 9, latency_ns: 8e6, ..report });
+        let report = Report {
+            server: 1,
+            version: 1,
+            sent_quantum: 3,
+            ..Report::default()
+        };
+        view.merge(&Report {
+            load: 5,
+            capacity: 9,
+            latency_ns: 8e6,
+            ..report
+        });
         let zones = Some((Arc::from([0, 1]), 0));
-        let known = Known { weights: Arc::from([1.0, 4.0]), zones, quantum_ns: MILLISECOND };
+        let known = Known {
+            weights: Arc::from([1.0, 4.0]),
+            zones,
+            quantum_ns: MILLISECOND,
+        };
         let candidates = candidates(&view, 10 * MILLISECOND, None);
-        let variables = VARIABLES.into_iter().zip([2.0, 5.0, 8.0, 7.0, 4.0, 9.0, 0.0]);
+        let variables = VARIABLES
+            .into_iter()
+            .zip([2.0, 5.0, 8.0, 7.0, 4.0, 9.0, 0.0]);
         for (text, expected) in variables.chain([
             ("(active + 1) * latency_ms / weight", 6.0),
             ("same_zone || load < 5 ? 1 : -active ^ 3 % 5", -3.0),
-            ("min(load, 7, 6) + max(abs(-1), floor(2.5)) + sqrt(capacity) + ln(exp(0))", 10.0),
+            (
+                "min(load, 7, 6) + max(abs(-1), floor(2.5)) + sqrt(capacity) + ln(exp(0))",
+                10.0,
+            ),
             ("1 / same_zone", f64::INFINITY),
             ("-1 / same_zone", f64::NEG_INFINITY),
             ("-(0 / same_zone)", f64::INFINITY),

@@ -34,7 +34,9 @@ impl Parameters for FastWeightedRoundRobinConfig {
         let weights = || fleet.weights.iter().copied().filter(|weight| *weight > 0.0);
         let least = weights().fold(WEIGHT_MAX, f64::min);
         // HAProxy's weights are whole numbers. A round would have too few steps for smaller ones.
-        let scale = (WEIGHT_MAX / weights().fold(1.0, f64::max)).min(1.0 / least).max(1.0);
+        let scale = (WEIGHT_MAX / weights().fold(1.0, f64::max))
+            .min(1.0 / least)
+            .max(1.0);
         boxed(FastWeightedRoundRobin {
             capacity_gate: self.capacity_gate,
             watch: Watch::default(),
@@ -56,11 +58,17 @@ struct FastWeightedRoundRobin {
 
 impl Policy for FastWeightedRoundRobin {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let Self { capacity_gate, watch, round } = self;
+        let Self {
+            capacity_gate,
+            watch,
+            round,
+        } = self;
         watch.update(candidates, |server| {
             round.enter(server, candidates.is_eligible(server, *capacity_gate))
         });
-        round.next(|server| candidates.weight_share(server)).map(ServerId)
+        round
+            .next(|server| candidates.weight_share(server))
+            .map(ServerId)
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
@@ -110,7 +118,8 @@ impl Round {
             self.entries += 1;
             place.entry = self.entries;
             self.total += weight;
-            self.fresh.push(Reverse((!weight.to_bits(), self.entries, server)));
+            self.fresh
+                .push(Reverse((!weight.to_bits(), self.entries, server)));
         } else {
             place.entry = 0;
             self.total -= weight;
@@ -131,7 +140,13 @@ impl Round {
 
     /// The next server. `share` is the part of its weight that a server has now.
     fn next(&mut self, share: impl Fn(u32) -> f64) -> Option<u32> {
-        let Self { places, due, fresh, done, .. } = self;
+        let Self {
+            places,
+            due,
+            fresh,
+            done,
+            ..
+        } = self;
         let is_over = Self::first(due, places).is_none() && Self::first(fresh, places).is_none();
         if is_over {
             std::mem::swap(fresh, done);
@@ -142,7 +157,10 @@ impl Round {
             !Self::first(due, places).is_some_and(is_due) && Self::first(fresh, places).is_some();
         let Reverse((_, _, server)) = if is_fresh { fresh.pop() } else { due.pop() }?;
         if is_fresh {
-            places[server as usize] = Place { due: self.step, ..Place::default() };
+            places[server as usize] = Place {
+                due: self.step,
+                ..Place::default()
+            };
         }
         self.step += 1.0;
         self.pass(server, self.weights[server as usize] * share(server));

@@ -20,12 +20,19 @@ settings! {
 
 impl Parameters for JoinIdleQueueConfig {
     fn needs(&self) -> Needs {
-        Needs { notes: Some(Notice::Idle), ..Needs::default() }
+        Needs {
+            notes: Some(Notice::Idle),
+            ..Needs::default()
+        }
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let next_numbers = vec![0; fleet.servers as usize];
-        boxed(JoinIdleQueue { idle: Recent::default(), next_numbers, config: self.clone() })
+        boxed(JoinIdleQueue {
+            idle: Recent::default(),
+            next_numbers,
+            config: self.clone(),
+        })
     }
 }
 
@@ -43,7 +50,9 @@ impl Policy for JoinIdleQueue {
         let gate = self.config.capacity_gate;
         let mut idle = self.idle.from_oldest().map(|(server, ())| server as u32);
         let first = idle.find(|&server| candidates.is_eligible(server, gate));
-        first.or_else(|| candidates.draw_eligible(gate, stream)).map(ServerId)
+        first
+            .or_else(|| candidates.draw_eligible(gate, stream))
+            .map(ServerId)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {

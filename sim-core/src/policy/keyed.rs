@@ -37,10 +37,20 @@ pub struct Keyed<T> {
 
 impl<T: Spread> Keyed<T> {
     pub fn new(fleet: &Fleet, table: Arc<T>, config: &KeyedConfig) -> Self {
-        let KeyedConfig { hash_balance_factor, overflow, capacity_gate } = *config;
+        let KeyedConfig {
+            hash_balance_factor,
+            overflow,
+            capacity_gate,
+        } = *config;
         let bound = |factor| Bound::new(factor, overflow, &fleet.weights);
         let bound = hash_balance_factor.map(bound);
-        Self { table, hasher: fleet.hasher, bound, watch: Watch::default(), capacity_gate }
+        Self {
+            table,
+            hasher: fleet.hasher,
+            bound,
+            watch: Watch::default(),
+            capacity_gate,
+        }
     }
 }
 
@@ -50,21 +60,34 @@ impl<T: Spread + std::fmt::Debug + Send + Sync> Policy for Keyed<T> {
         let hash = self.hasher.key(candidates.key());
         let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
         let mut in_table = self.table.way(hash);
-        let first =
-            in_table.by_ref().take(BLIND_DRAWS as usize).find(is_eligible).or_else(|| {
+        let first = in_table
+            .by_ref()
+            .take(BLIND_DRAWS as usize)
+            .find(is_eligible)
+            .or_else(|| {
                 // The rest of the table is long.
                 let count = candidates.eligible(gate).count() as u64;
                 let place = hash.checked_rem(count)? as usize;
                 // A server without a place in the table gets keys when no other is eligible.
-                in_table.find(is_eligible).or_else(|| candidates.eligible(gate).nth(place))
+                in_table
+                    .find(is_eligible)
+                    .or_else(|| candidates.eligible(gate).nth(place))
             })?;
-        let Some(bound) = &mut self.bound else { return Some(ServerId(first)) };
+        let Some(bound) = &mut self.bound else {
+            return Some(ServerId(first));
+        };
         let own = |server| candidates.state(server).own;
         if bound.has_room(first, own(first)) {
             return Some(ServerId(first));
         }
-        self.watch.update(candidates, |server| bound.set(server, is_eligible(&server)));
-        Some(ServerId(bound.settle(hash, first, self.table.way(hash), own)))
+        self.watch
+            .update(candidates, |server| bound.set(server, is_eligible(&server)));
+        Some(ServerId(bound.settle(
+            hash,
+            first,
+            self.table.way(hash),
+            own,
+        )))
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {

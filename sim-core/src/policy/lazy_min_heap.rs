@@ -88,7 +88,9 @@ impl LazyMinHeap {
         current_key: impl Fn(u32) -> Option<u32>,
     ) -> Option<u32> {
         let best = loop {
-            let Some(mut top) = self.entries.peek_mut() else { break None };
+            let Some(mut top) = self.entries.peek_mut() else {
+                break None;
+            };
             let Reverse(entry) = *top;
             let (server, index) = (entry.server(), entry.server() as usize);
             if entry.key() != self.keys[index] || entry.rank() != self.ranks[index] {
@@ -138,7 +140,11 @@ impl LazyMinHeap {
             self.rebuild();
         }
         self.keys[server as usize] = key;
-        self.entries.push(Reverse(Entry::new(key, self.ranks[server as usize], server)));
+        self.entries.push(Reverse(Entry::new(
+            key,
+            self.ranks[server as usize],
+            server,
+        )));
     }
 
     /// Replaces all entries by one live entry per server. Filtering the heap would not be enough:
@@ -182,7 +188,9 @@ mod tests {
     /// A heap in which server `i` has `keys[i]`, and ties go to the lowest id.
     fn heap_with(keys: &[u32]) -> LazyMinHeap {
         let mut heap = LazyMinHeap::new(vec![0; keys.len()]);
-        (0..).zip(keys).for_each(|(server, &key)| heap.offer(server, key));
+        (0..)
+            .zip(keys)
+            .for_each(|(server, &key)| heap.offer(server, key));
         heap
     }
 
@@ -216,7 +224,10 @@ mod tests {
     fn an_ineligible_server_leaves_until_it_is_offered_again() {
         let keys = [10, 20];
         let mut heap = heap_with(&keys);
-        assert_eq!(heap.find_min(None, |server| (server == 1).then_some(20)), Some(1));
+        assert_eq!(
+            heap.find_min(None, |server| (server == 1).then_some(20)),
+            Some(1)
+        );
         assert_eq!(heap.find_min(None, all_eligible(&keys)), Some(1));
         heap.offer(0, 10);
         assert_eq!(heap.find_min(None, all_eligible(&keys)), Some(0));
@@ -236,7 +247,9 @@ mod tests {
         let keys = [7, 7, 7, 8];
         let mut heap = heap_with(&keys);
         let select = |_| {
-            let server = heap.find_min(None, all_eligible(&keys)).expect("all are eligible");
+            let server = heap
+                .find_min(None, all_eligible(&keys))
+                .expect("all are eligible");
             heap.advance_rank(server, 1);
             server
         };
@@ -251,7 +264,11 @@ mod tests {
         }
         assert_eq!(heap.entries.len(), 6);
         heap.offer(0, 96);
-        assert_eq!(heap.entries.len(), 4, "one for each server, and the new one");
+        assert_eq!(
+            heap.entries.len(),
+            4,
+            "one for each server, and the new one"
+        );
     }
 
     /// Few distinct keys, so that ties and keys that return to an earlier value are common.
@@ -272,8 +289,10 @@ mod tests {
             } else {
                 let exclude = rng.random_bool(0.3).then_some(server);
                 let order = |id: u32| Some((keys[id as usize]?, heap.ranks[id as usize], id));
-                let expected =
-                    (0..SERVERS).filter(|&id| Some(id) != exclude).filter_map(order).min();
+                let expected = (0..SERVERS)
+                    .filter(|&id| Some(id) != exclude)
+                    .filter_map(order)
+                    .min();
                 let selected = heap.find_min(exclude, |id| keys[id as usize]);
                 assert_eq!(selected, expected.map(|(_, _, id)| id), "step {step}");
                 if let Some(id) = selected {

@@ -30,7 +30,11 @@ impl Parameters for LeastConnectionsConfig {
             weights: Arc::clone(&fleet.weights),
             ranking: Ranking::new(
                 fleet,
-                if self.takes_oldest { Winner::Oldest } else { Winner::Random },
+                if self.takes_oldest {
+                    Winner::Oldest
+                } else {
+                    Winner::Random
+                },
             ),
             changed: vec![0; fleet.servers as usize],
             changes: 0,
@@ -64,12 +68,21 @@ impl Policy for LeastConnections {
         if std::mem::replace(&mut self.had_slow_starts, has_slow_starts) || has_slow_starts {
             self.ranking.watch = Watch::default();
         }
-        let Self { config, weights, ranking, changed, .. } = self;
+        let Self {
+            config,
+            weights,
+            ranking,
+            changed,
+            ..
+        } = self;
         ranking.choose(candidates, config.capacity_gate, stream, |server, state| {
             let weight = weights[server as usize] * candidates.weight_share(server);
             // `floor` would be a call.
             let key = (256.0 * (f64::from(state.own) + 1.0) / weight) as i64 as f64;
-            (if state.own == 0 { 0.0 } else { key }, changed[server as usize])
+            (
+                if state.own == 0 { 0.0 } else { key },
+                changed[server as usize],
+            )
         })
     }
 

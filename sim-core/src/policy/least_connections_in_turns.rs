@@ -27,7 +27,9 @@ struct LeastConnectionsInTurns(Peers);
 
 impl Policy for LeastConnectionsInTurns {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        self.0.least(candidates, false, |_, server| candidates.state(server).own.into())
+        self.0.least(candidates, false, |_, server| {
+            candidates.state(server).own.into()
+        })
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {

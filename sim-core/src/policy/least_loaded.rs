@@ -15,10 +15,15 @@ pub struct LeastLoaded {
 
 impl Policy for LeastLoaded {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let TwoChoicesConfig { signal, capacity_gate, .. } = self.config;
-        self.ranking.choose(candidates, capacity_gate, stream, |_, state| {
-            (signal.load(candidates, state).into(), 0)
-        })
+        let TwoChoicesConfig {
+            signal,
+            capacity_gate,
+            ..
+        } = self.config;
+        self.ranking
+            .choose(candidates, capacity_gate, stream, |_, state| {
+                (signal.load(candidates, state).into(), 0)
+            })
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {

@@ -36,23 +36,51 @@ impl Parameters for LeastRequestConfig {
     }
 
     fn build(&self, fleet: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
-        let Self { choices, scans_all, bias, capacity_gate } = *self;
-        let (count, ties) =
-            if scans_all { (None, DrawTies::Random) } else { (Some(choices), DrawTies::First) };
+        let Self {
+            choices,
+            scans_all,
+            bias,
+            capacity_gate,
+        } = *self;
+        let (count, ties) = if scans_all {
+            (None, DrawTies::Random)
+        } else {
+            (Some(choices), DrawTies::First)
+        };
         let (replacement, signal) = (Some(true), LoadSignal::Own);
-        let equal = TwoChoicesConfig { choices: count, replacement, signal, ties, capacity_gate }
-            .build(fleet, node, stream);
-        let weights_differ =
-            fleet.weights.iter().any(|weight| weight.to_bits() != fleet.weights[0].to_bits());
+        let equal = TwoChoicesConfig {
+            choices: count,
+            replacement,
+            signal,
+            ties,
+            capacity_gate,
+        }
+        .build(fleet, node, stream);
+        let weights_differ = fleet
+            .weights
+            .iter()
+            .any(|weight| weight.to_bits() != fleet.weights[0].to_bits());
         if !weights_differ && fleet.slow_start_ns.is_none() {
             return equal;
         }
-        let config = ScheduleConfig { capacity_gate, ..ScheduleConfig::default() };
+        let config = ScheduleConfig {
+            capacity_gate,
+            ..ScheduleConfig::default()
+        };
         let schedule = Schedule::new(fleet, &WeightsConfig::default(), config, bias, stream);
-        let (until_ns, window_ns) =
-            (weights_differ.then_some(Nanos::MAX), fleet.slow_start_ns.unwrap_or(0));
+        let (until_ns, window_ns) = (
+            weights_differ.then_some(Nanos::MAX),
+            fleet.slow_start_ns.unwrap_or(0),
+        );
         let (healthy, has_deadlines) = (0, true);
-        boxed(LeastRequest { equal, schedule, until_ns, window_ns, healthy, has_deadlines })
+        boxed(LeastRequest {
+            equal,
+            schedule,
+            until_ns,
+            window_ns,
+            healthy,
+            has_deadlines,
+        })
     }
 }
 

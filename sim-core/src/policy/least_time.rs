@@ -37,11 +37,18 @@ impl LeastTimeConfig {
 
 impl Parameters for LeastTimeConfig {
     fn needs(&self) -> Needs {
-        Needs { timed_answers: true, ..Needs::default() }
+        Needs {
+            timed_answers: true,
+            ..Needs::default()
+        }
     }
 
     fn growth(&self) -> Growth {
-        if self.inflight { Growth::Linear } else { Growth::Small }
+        if self.inflight {
+            Growth::Linear
+        } else {
+            Growth::Small
+        }
     }
 
     fn judges_servers(&self) -> bool {
@@ -90,15 +97,30 @@ impl Times {
     }
 
     fn effective_ms(&self, halvings: u64) -> u64 {
-        let halved = self.response_ms.checked_shr(halvings.min(64) as u32).unwrap_or(0);
-        let time = if self.in_flight > 0 { halved.max(self.inflight_ms) } else { halved };
-        if time > SLOWEST_MS { SLOWEST_MS } else { time + STEP_MS - time % STEP_MS }
+        let halved = self
+            .response_ms
+            .checked_shr(halvings.min(64) as u32)
+            .unwrap_or(0);
+        let time = if self.in_flight > 0 {
+            halved.max(self.inflight_ms)
+        } else {
+            halved
+        };
+        if time > SLOWEST_MS {
+            SLOWEST_MS
+        } else {
+            time + STEP_MS - time % STEP_MS
+        }
     }
 }
 
 impl Policy for LeastTime {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let Self { peers, times, config } = self;
+        let Self {
+            peers,
+            times,
+            config,
+        } = self;
         if config.inflight {
             let at_ms = candidates.at_ns() / MILLISECOND;
             for server in candidates.servers() {

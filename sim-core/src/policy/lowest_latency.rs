@@ -36,7 +36,10 @@ impl Parameters for LowestLatencyConfig {
         let rank = |_| if is_random { tie_step(stream) } else { 0 };
         let mut heap = LazyMinHeap::new((0..fleet.servers).map(rank).collect());
         (0..fleet.servers).for_each(|server| heap.offer(server, 0));
-        SelectionIndex::LowestLatency(LowestLatency { heap, config: self.clone() })
+        SelectionIndex::LowestLatency(LowestLatency {
+            heap,
+            config: self.clone(),
+        })
     }
 }
 

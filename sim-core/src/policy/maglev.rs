@@ -29,7 +29,9 @@ impl Parameters for MaglevConfig {
         let (size, servers) = (self.table_size, checker.limits.servers_ever);
         let prime = |least: u64| {
             let prime = next_prime(least.min(TABLE_MAX.into()) as u32);
-            prime.filter(|&prime| prime <= TABLE_MAX).unwrap_or(TABLE_MAX)
+            prime
+                .filter(|&prime| prime <= TABLE_MAX)
+                .unwrap_or(TABLE_MAX)
         };
         let message = format_args!(
             "is not a prime number: some servers would get no keys; help: write {}",
@@ -41,11 +43,19 @@ impl Parameters for MaglevConfig {
              help: write {}",
             prime(servers.saturating_mul(100))
         );
-        checker.check(u64::from(size) >= servers, "table_size", &SERVER_COUNTS, message);
+        checker.check(
+            u64::from(size) >= servers,
+            "table_size",
+            &SERVER_COUNTS,
+            message,
+        );
     }
 
     fn needs(&self) -> Needs {
-        Needs { keys: true, ..Needs::default() }
+        Needs {
+            keys: true,
+            ..Needs::default()
+        }
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {

@@ -28,7 +28,9 @@ impl Members {
     }
 
     pub fn server(&self, position: u32) -> u32 {
-        self.servers.as_ref().map_or(position, |servers| servers[position as usize])
+        self.servers
+            .as_ref()
+            .map_or(position, |servers| servers[position as usize])
     }
 
     pub fn iter(&self) -> impl Iterator<Item = u32> + '_ {

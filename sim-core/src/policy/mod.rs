@@ -4,49 +4,49 @@
 //! **To add one**, write a file with its parameters ([`Parameters`]) and its state ([`Policy`]), and add
 //! a line to [`registry`]. A program that uses this crate passes it as a [`registry::CustomPolicy`] instead.
 
-pub mod view; // what a load balancer knows about the servers
+mod custom; // policies from outside this crate
 pub mod fleet; // what it knows before the first heartbeat
+mod presets;
 pub mod registry; // the list of policies
 pub mod settings; // reads `[policy]`
-mod custom; // policies from outside this crate
-mod presets; // defaults of real systems
+pub mod view; // what a load balancer knows about the servers // defaults of real systems
 
-mod random;
-mod round_robin;
-mod pick_first; // one server until it fails
-mod two_choices;
-pub mod ranking; // servers in the order of a key
-mod least_loaded; // the least loaded of all
-mod lazy_min_heap; // the min-heap with lazy invalidation
-mod lowest_latency;
 mod adaptive; // the same order of criteria without herding
-mod join_idle_queue;
-mod prequal;
 mod c3;
+mod expression;
+mod join_idle_queue;
+mod lazy_min_heap; // the min-heap with lazy invalidation
+mod least_loaded; // the least loaded of all
+mod lowest_latency;
 mod peak_ewma;
-mod expression; // written in the scenario
+mod pick_first; // one server until it fails
+mod prequal;
+mod random;
+pub mod ranking; // servers in the order of a key
+mod round_robin;
+mod two_choices; // written in the scenario
 
-mod members; // the servers by position
-mod weights; // configured or reported
-mod weighted_random;
 mod edf_weighted_round_robin; // earliest deadline first
-mod static_stride;
-mod least_request;
 mod fast_weighted_round_robin; // rules of HAProxy
 mod least_connections;
-mod ring_random;
-mod nginx; // rules of NGINX, and its policies:
-mod smooth_weighted_round_robin;
 mod least_connections_in_turns;
-mod weighted_two_choices;
+mod least_request;
 mod least_time;
+mod members; // the servers by position
+mod nginx; // rules of NGINX, and its policies:
+mod ring_random;
+mod smooth_weighted_round_robin;
+mod static_stride;
+mod weighted_random;
+mod weighted_two_choices;
+mod weights; // configured or reported
 
 mod keyed; // policies that hash the request's key:
-mod ring_hash;
 mod maglev;
+mod ring_hash;
 
-mod prompts; // what servers probably remember, and policies that follow it:
 mod cache_aware;
+mod prompts; // what servers probably remember, and policies that follow it:
 mod score;
 
 mod by_set; // any policy, over servers in priority levels or zones

@@ -86,7 +86,8 @@ impl Queue {
     #[inline]
     fn push(&mut self, place: u32, server: u32, all: &[Peer]) {
         let rank = all[server as usize].rank;
-        self.order.push(Reverse(u128::from(rank) << 32 | u128::from(server)));
+        self.order
+            .push(Reverse(u128::from(rank) << 32 | u128::from(server)));
         if self.order.len() > 4 * self.servers + 64 {
             self.clean(place, all);
         }
@@ -155,18 +156,38 @@ impl Peers {
     pub fn new(fleet: &Fleet, config: NginxConfig) -> Self {
         let mut classes: Vec<f64> = Vec::new();
         let peer = |&weight: &f64| {
-            let known = classes.iter().position(|class| class.total_cmp(&weight).is_eq());
+            let known = classes
+                .iter()
+                .position(|class| class.total_cmp(&weight).is_eq());
             let class = known.unwrap_or_else(|| {
                 classes.push(weight);
                 classes.len() - 1
             });
-            Peer { class: class as u32, effective: weight, ..Peer::default() }
+            Peer {
+                class: class as u32,
+                effective: weight,
+                ..Peer::default()
+            }
         };
         let mut counts = [false; FailureKind::COUNT];
-        let always = [FailureKind::Refused, FailureKind::Lost, FailureKind::TimedOut];
-        always.iter().chain(&fleet.retry_on).for_each(|&kind| counts[kind as usize] = true);
+        let always = [
+            FailureKind::Refused,
+            FailureKind::Lost,
+            FailureKind::TimedOut,
+        ];
+        always
+            .iter()
+            .chain(&fleet.retry_on)
+            .for_each(|&kind| counts[kind as usize] = true);
         let all = fleet.weights.iter().map(peer).collect();
-        Self { all, config, counts, classes, parked_above: f64::INFINITY, ..Self::default() }
+        Self {
+            all,
+            config,
+            counts,
+            classes,
+            parked_above: f64::INFINITY,
+            ..Self::default()
+        }
     }
 
     pub fn weight(&self, server: u32) -> f64 {
@@ -175,7 +196,9 @@ impl Peers {
 
     /// Time since a server was checked; `Nanos::MAX`: never.
     pub fn unchecked_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
-        self.all[server as usize].checked_ns.map_or(Nanos::MAX, |checked_ns| at_ns - checked_ns)
+        self.all[server as usize]
+            .checked_ns
+            .map_or(Nanos::MAX, |checked_ns| at_ns - checked_ns)
     }
 
     /// It gets no requests while it was checked within the `fail_timeout`.
@@ -187,7 +210,11 @@ impl Peers {
     /// Whether a server may be selected.
     #[inline]
     pub fn is_fit(&self, candidates: &Candidates<'_>, server: u32) -> bool {
-        let NginxConfig { fail_timeout_ns, capacity_gate, .. } = self.config;
+        let NginxConfig {
+            fail_timeout_ns,
+            capacity_gate,
+            ..
+        } = self.config;
         candidates.is_eligible(server, capacity_gate)
             && !(self.has_failed(server)
                 && !self.is_single
@@ -205,9 +232,12 @@ impl Peers {
     fn check(&mut self, server: u32, at_ns: Nanos) {
         self.all[server as usize].checked_ns = Some(at_ns);
         self.watch.note(ServerId(server));
-        let fit_again_ns = self.has_failed(server).then_some(self.config.fail_timeout_ns + 1);
+        let fit_again_ns = self
+            .has_failed(server)
+            .then_some(self.config.fail_timeout_ns + 1);
         let after_ns = fit_again_ns.into_iter().chain(self.fades_ns);
-        self.due.extend(after_ns.map(|after_ns| Reverse((at_ns.saturating_add(after_ns), server))));
+        self.due
+            .extend(after_ns.map(|after_ns| Reverse((at_ns.saturating_add(after_ns), server))));
     }
 
     /// The fit server with the lowest `score / weight`; smooth weighted round robin among equal ones, or if it
@@ -229,7 +259,14 @@ impl Peers {
             self.update(candidates, &score);
             least = self.least_score();
         }
-        let Self { all, classes, queues, open, weak, .. } = self;
+        let Self {
+            all,
+            classes,
+            queues,
+            open,
+            weak,
+            ..
+        } = self;
         let (mut best, mut total, mut count) = ((f64::NEG_INFINITY, u32::MAX), 0.0, 0);
         let mut join = |servers: usize, server: u32, current: f64, gain: f64| {
             count += servers;
@@ -239,7 +276,10 @@ impl Peers {
                 best = (after, server);
             }
         };
-        for &(_, place) in open.iter().take_while(|((score, _), _)| *score == least.to_bits()) {
+        for &(_, place) in open
+            .iter()
+            .take_while(|((score, _), _)| *score == least.to_bits())
+        {
             let queue = &mut queues[place as usize];
             // It has the most of its queue.
             if let Some(server) = queue.first(place, all) {
@@ -250,7 +290,9 @@ impl Peers {
             }
         }
         for &(server, _) in weak.iter().filter(|(_, score)| *score <= least) {
-            let Peer { effective, current, .. } = all[server as usize];
+            let Peer {
+                effective, current, ..
+            } = all[server as usize];
             join(1, server, current, effective);
         }
         let (_, server) = best;
@@ -275,9 +317,13 @@ impl Peers {
     }
 
     fn least_score(&self) -> f64 {
-        let first =
-            self.open.first().map_or(f64::INFINITY, |&((score, _), _)| f64::from_bits(score));
-        self.weak.iter().fold(first, |least, &(_, score)| least.min(score))
+        let first = self
+            .open
+            .first()
+            .map_or(f64::INFINITY, |&((score, _), _)| f64::from_bits(score));
+        self.weak
+            .iter()
+            .fold(first, |least, &(_, score)| least.min(score))
     }
 
     /// Brings the queues up to date.
@@ -295,8 +341,12 @@ impl Peers {
             let checked_ns = self.all[server as usize].checked_ns.unwrap_or(0);
             let is_valid =
                 |&ns: &Nanos| due_ns > checked_ns && (due_ns - checked_ns).is_multiple_of(ns);
-            let next_ns = self.fades_ns.filter(is_valid).map(|ns| due_ns.saturating_add(ns));
-            self.due.extend(next_ns.map(|next_ns| Reverse((next_ns, server))));
+            let next_ns = self
+                .fades_ns
+                .filter(is_valid)
+                .map(|ns| due_ns.saturating_add(ns));
+            self.due
+                .extend(next_ns.map(|next_ns| Reverse((next_ns, server))));
         }
         if self.is_single != candidates.is_single() {
             self.is_single = !self.is_single;
@@ -314,19 +364,30 @@ impl Peers {
     /// Enters a server with its score; `None`: it is unfit. Returns whether this was a change.
     #[inline]
     fn place(&mut self, server: u32, score: Option<f64>) -> bool {
-        let Peer { class, queue, is_parked, effective, .. } = self.all[server as usize];
+        let Peer {
+            class,
+            queue,
+            is_parked,
+            effective,
+            ..
+        } = self.all[server as usize];
         let is_whole = effective >= self.classes[class as usize];
         if !is_whole || !self.weak.is_empty() {
             set(&mut self.weak, server, score.filter(|_| !is_whole));
         }
-        let key = score.filter(|_| is_whole).map(|score| (score.to_bits(), class));
+        let key = score
+            .filter(|_| is_whole)
+            .map(|score| (score.to_bits(), class));
         if queue.map(|place| self.queues[place as usize].key) == key {
             return false;
         }
         self.leave(server);
         if let Some(key) = key {
             let place = self.find(key);
-            let (peer, queue) = (&mut self.all[server as usize], &mut self.queues[place as usize]);
+            let (peer, queue) = (
+                &mut self.all[server as usize],
+                &mut self.queues[place as usize],
+            );
             peer.queue = Some(place);
             let current = std::mem::take(&mut peer.current);
             peer.rank = ordered(self.classes[class as usize] * queue.turns - current);
@@ -371,10 +432,23 @@ impl Peers {
     /// The place of a queue.
     #[inline]
     fn find(&mut self, key: Key) -> u32 {
-        let Self { queues, places, entered, .. } = self;
-        if queues.get(*entered as usize).is_none_or(|queue| queue.key != key) {
+        let Self {
+            queues,
+            places,
+            entered,
+            ..
+        } = self;
+        if queues
+            .get(*entered as usize)
+            .is_none_or(|queue| queue.key != key)
+        {
             *entered = *places.entry(key).or_insert_with(|| {
-                queues.push(Queue { key, turns: 0.0, servers: 0, order: BinaryHeap::new() });
+                queues.push(Queue {
+                    key,
+                    turns: 0.0,
+                    servers: 0,
+                    order: BinaryHeap::new(),
+                });
                 queues.len() as u32 - 1
             });
         }
@@ -412,7 +486,9 @@ impl Policy for Peers {
             self.watch.note_response(server, state, response);
         }
         // A client that gives up says nothing about the server.
-        let Some(status) = response.status else { return };
+        let Some(status) = response.status else {
+            return;
+        };
         let peer = &mut self.all[server.index()];
         if FailureKind::of(status).is_none_or(|kind| !self.counts[kind as usize]) {
             if peer.is_on_trial && peer.fails > 0 {

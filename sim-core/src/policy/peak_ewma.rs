@@ -28,12 +28,21 @@ settings! {
 
 impl Parameters for PeakEwmaConfig {
     fn needs(&self) -> Needs {
-        Needs { timed_answers: true, ..Needs::default() }
+        Needs {
+            timed_answers: true,
+            ..Needs::default()
+        }
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let cost = Cost { ns: self.default_rtt_ns.unwrap_or(0) as f64, seen_ns: None };
-        boxed(PeakEwma { costs: vec![cost; fleet.servers as usize], config: self.clone() })
+        let cost = Cost {
+            ns: self.default_rtt_ns.unwrap_or(0) as f64,
+            seen_ns: None,
+        };
+        boxed(PeakEwma {
+            costs: vec![cost; fleet.servers as usize],
+            config: self.clone(),
+        })
     }
 }
 
@@ -74,7 +83,11 @@ impl Cost {
 
 impl Policy for PeakEwma {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let PeakEwmaConfig { capacity_gate, tau_ns, .. } = self.config;
+        let PeakEwmaConfig {
+            capacity_gate,
+            tau_ns,
+            ..
+        } = self.config;
         candidates.draw_less_loaded(capacity_gate, stream, |server| {
             let in_flight = candidates.state(server).own;
             self.costs[server as usize].load(in_flight, candidates.at_ns(), tau_ns)
@@ -97,7 +110,10 @@ mod tests {
     #[expect(clippy::float_cmp, reason = "nothing has decayed")]
     fn cost_jumps_up_and_decays() {
         let tau_ns = 1_000;
-        let mut cost = Cost { ns: 0.0, seen_ns: None };
+        let mut cost = Cost {
+            ns: 0.0,
+            seen_ns: None,
+        };
         assert_eq!(cost.load(0, 5, tau_ns), 0.0);
         assert_eq!(cost.load(2, 5, tau_ns), UNKNOWN + 2.0);
         cost.observe(700.0, 10, tau_ns);

@@ -15,7 +15,10 @@ settings! {
 
 impl Parameters for PickFirstConfig {
     fn build(&self, _: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        boxed(PickFirst { shuffle: self.shuffle, connected: None })
+        boxed(PickFirst {
+            shuffle: self.shuffle,
+            connected: None,
+        })
     }
 }
 

@@ -54,13 +54,20 @@ impl PrequalConfig {
     fn uses(&self, servers: u32) -> f64 {
         let stay = 1.0 - f64::from(self.pool) / f64::from(servers);
         let surplus = stay * self.probes - self.removals;
-        if surplus > 0.0 { ((1.0 + self.delta) / surplus).max(1.0) } else { f64::INFINITY }
+        if surplus > 0.0 {
+            ((1.0 + self.delta) / surplus).max(1.0)
+        } else {
+            f64::INFINITY
+        }
     }
 }
 
 impl Parameters for PrequalConfig {
     fn needs(&self) -> Needs {
-        Needs { probes: true, ..Needs::default() }
+        Needs {
+            probes: true,
+            ..Needs::default()
+        }
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
@@ -123,7 +130,11 @@ impl Prequal {
             let is_hot = most_cold.is_none_or(|most| reply.rif > most);
             // The bits order numbers that are not negative: 31 are enough.
             let (rif, latency) = (u64::from(reply.rif), u64::from(reply.latency_ns.to_bits()));
-            if is_hot { 1 << 63 | rif << 31 | latency } else { latency << 32 | rif }
+            if is_hot {
+                1 << 63 | rif << 31 | latency
+            } else {
+                latency << 32 | rif
+            }
         }
     }
 
@@ -152,7 +163,12 @@ impl Policy for Prequal {
                 }
             }
         }
-        if count < 2 { candidates.draw_eligible(gate, stream) } else { Some(best.1) }.map(ServerId)
+        if count < 2 {
+            candidates.draw_eligible(gate, stream)
+        } else {
+            Some(best.1)
+        }
+        .map(ServerId)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
@@ -173,7 +189,10 @@ impl Policy for Prequal {
         }
         self.remove_old(at_ns);
         self.recent_rifs.add(note.load);
-        let known = self.pool.iter().position(|reply| reply.server == note.server);
+        let known = self
+            .pool
+            .iter()
+            .position(|reply| reply.server == note.server);
         let is_full = self.pool.len() == self.config.pool as usize;
         if let Some(place) = known.or(is_full.then_some(0)) {
             self.pool.remove(place);
@@ -182,8 +201,19 @@ impl Policy for Prequal {
         if uses_left < u32::MAX {
             uses_left += u32::from(self.rounding.random_bool(self.uses.fract()));
         }
-        let SignalMessage { server, load: rif, latency_ns, .. } = *note;
-        self.pool.push(Reply { server, rif, latency_ns, came_ns: at_ns, uses_left });
+        let SignalMessage {
+            server,
+            load: rif,
+            latency_ns,
+            ..
+        } = *note;
+        self.pool.push(Reply {
+            server,
+            rif,
+            latency_ns,
+            came_ns: at_ns,
+            uses_left,
+        });
     }
 
     fn probes(
@@ -225,7 +255,12 @@ mod tests {
     fn policy(config: PrequalConfig, responses: &[(u32, u32, f32, Nanos)]) -> Prequal {
         let mut policy = Prequal::new(config, 100, &mut stream(1, 0, Purpose::Policy, 0));
         for &(server, load, latency_ns, at_ns) in responses {
-            let note = SignalMessage { server, load, latency_ns, ..SignalMessage::default() };
+            let note = SignalMessage {
+                server,
+                load,
+                latency_ns,
+                ..SignalMessage::default()
+            };
             policy.on_note(&note, at_ns);
         }
         policy
@@ -237,7 +272,10 @@ mod tests {
 
     fn choose(policy: &mut Prequal, at_ns: Nanos, seed: u64) -> u32 {
         let mut s = stream(seed, 0, Purpose::Policy, 1);
-        policy.choose(&candidates(&view(100, 1), at_ns, None), &mut s).unwrap().0
+        policy
+            .choose(&candidates(&view(100, 1), at_ns, None), &mut s)
+            .unwrap()
+            .0
     }
 
     fn after_request(policy: &mut Prequal) -> Vec<ServerId> {
@@ -255,14 +293,25 @@ mod tests {
             (1.0, 100, f64::INFINITY),
             (3.0, 10, f64::INFINITY),
         ] {
-            let uses = PrequalConfig { probes, ..PrequalConfig::default() }.uses(servers);
-            assert!((uses - expected).abs() < 1e-12 || uses.total_cmp(&expected).is_eq(), "{uses}");
+            let uses = PrequalConfig {
+                probes,
+                ..PrequalConfig::default()
+            }
+            .uses(servers);
+            assert!(
+                (uses - expected).abs() < 1e-12 || uses.total_cmp(&expected).is_eq(),
+                "{uses}"
+            );
         }
     }
 
     #[test]
     fn responses_leave_the_pool() {
-        let config = PrequalConfig { pool: 3, max_age_ns: 10, ..PrequalConfig::default() };
+        let config = PrequalConfig {
+            pool: 3,
+            max_age_ns: 10,
+            ..PrequalConfig::default()
+        };
         let responses = [(0, 0), (1, 0), (2, 5), (1, 5), (7, 6)];
         let mut policy_of_3 = policy(config, &responses.map(|(server, at)| (server, 1, 0.0, at)));
         for (at_ns, expected) in [(15, &[2, 1, 7][..]), (16, &[7])] {
@@ -271,19 +320,34 @@ mod tests {
         }
 
         // Exactly 2 uses.
-        let config = PrequalConfig { delta: 2.04, ..PrequalConfig::default() };
+        let config = PrequalConfig {
+            delta: 2.04,
+            ..PrequalConfig::default()
+        };
         let mut used = policy(config, &[(4, 7, 0.0, 0)]);
         for (server, left) in [(4, Some((8, 1))), (5, Some((8, 1))), (4, None)] {
             used.on_send(ServerId(server), &ServerState::default(), 0);
-            assert_eq!(used.pool.first().map(|reply| (reply.rif, reply.uses_left)), left);
+            assert_eq!(
+                used.pool.first().map(|reply| (reply.rif, reply.uses_left)),
+                left
+            );
         }
 
         // The oldest, then the hot one with the highest RIF, then the oldest; without a hot one the slowest.
-        let responses = [(0, 1, 5.0, 0), (1, 9, 1.0, 0), (2, 1, 8.0, 0), (3, 7, 9.0, 0)];
-        for (hot_quantile, expected) in
-            [(0.5, [&[1, 2, 3][..], &[2, 3], &[3]]), (1.0, [&[1, 2, 3], &[1, 2], &[2]])]
-        {
-            let config = PrequalConfig { hot_quantile, ..PrequalConfig::default() };
+        let responses = [
+            (0, 1, 5.0, 0),
+            (1, 9, 1.0, 0),
+            (2, 1, 8.0, 0),
+            (3, 7, 9.0, 0),
+        ];
+        for (hot_quantile, expected) in [
+            (0.5, [&[1, 2, 3][..], &[2, 3], &[3]]),
+            (1.0, [&[1, 2, 3], &[1, 2], &[2]]),
+        ] {
+            let config = PrequalConfig {
+                hot_quantile,
+                ..PrequalConfig::default()
+            };
             let mut policy = policy(config, &responses);
             for expected in expected {
                 after_request(&mut policy);
@@ -294,10 +358,22 @@ mod tests {
 
     #[test]
     fn the_fastest_cold_server_is_selected_otherwise_the_least_loaded_hot_one() {
-        let responses = [(0, 1, 5.0, 0), (1, 2, 3.0, 0), (2, 8, 1.0, 0), (3, 9, 2.0, 0)];
+        let responses = [
+            (0, 1, 5.0, 0),
+            (1, 2, 3.0, 0),
+            (2, 8, 1.0, 0),
+            (3, 9, 2.0, 0),
+        ];
         for (hot_quantile, best) in [(0.0, 0), (0.25, 0), (0.5, 1), (0.75, 2), (1.0, 2)] {
-            let config = PrequalConfig { hot_quantile, ..PrequalConfig::default() };
-            assert_eq!(choose(&mut policy(config, &responses), 0, 1), best, "{hot_quantile}");
+            let config = PrequalConfig {
+                hot_quantile,
+                ..PrequalConfig::default()
+            };
+            assert_eq!(
+                choose(&mut policy(config, &responses), 0, 1),
+                best,
+                "{hot_quantile}"
+            );
         }
         // One response is not enough.
         let mut policy = policy(PrequalConfig::default(), &responses[..1]);

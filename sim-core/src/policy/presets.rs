@@ -62,8 +62,11 @@ pub struct PresetPolicy {
     pub variant: Option<Variant>,
 }
 
-pub static PRESETS: LazyLock<Vec<Preset>> =
-    LazyLock::new(|| sections(include_str!("presets.toml")).map(Preset::new).collect());
+pub static PRESETS: LazyLock<Vec<Preset>> = LazyLock::new(|| {
+    sections(include_str!("presets.toml"))
+        .map(Preset::new)
+        .collect()
+});
 
 pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
     let mut systems: Vec<System> = Vec::new();
@@ -74,11 +77,16 @@ pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
                 let like = systems.iter().filter(|system| system.name == like);
                 let same = like.flat_map(|system| &system.settings).copied();
                 let same = same.filter(|one| settings.iter().all(|own| own.key != one.key));
-                systems.push(System::new(name, [settings.clone(), same.collect()].concat()));
+                systems.push(System::new(
+                    name,
+                    [settings.clone(), same.collect()].concat(),
+                ));
             }
             Some((_, level)) => {
                 let system = systems.last_mut().expect("a level follows its system");
-                let index = ["usual", "plain", "checks"].iter().position(|name| *name == level);
+                let index = ["usual", "plain", "checks"]
+                    .iter()
+                    .position(|name| *name == level);
                 system.levels[index.expect("a level")] = settings;
             }
         }
@@ -104,7 +112,10 @@ fn take(settings: &mut Vec<Setting>, key: &str) -> &'static str {
 /// The settings of a version: of several with the same key the last one holds.
 fn of_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) -> Vec<Setting> {
     let numbers = |version: &str| -> Vec<u32> {
-        version.split('.').filter_map(|number| number.parse().ok()).collect()
+        version
+            .split('.')
+            .filter_map(|number| number.parse().ok())
+            .collect()
     };
     let mut valid: Vec<Setting> = Vec::new();
     for setting in settings.filter(|setting| numbers(setting.since) <= numbers(version)) {
@@ -117,18 +128,27 @@ fn of_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) ->
 }
 
 fn tree(settings: &[Setting]) -> Node {
-    let lines = settings.iter().map(|own| format!("{} = {}\n", own.key, own.value));
+    let lines = settings
+        .iter()
+        .map(|own| format!("{} = {}\n", own.key, own.value));
     Node::built_in(&lines.collect::<String>())
 }
 
 impl Setting {
     /// `key = value # source`, or `"key from VERSION" = ...`.
     fn read(line: &'static str) -> Self {
-        let (key, value) = line.split_once(" = ").expect("a line is `key = value # source`");
+        let (key, value) = line
+            .split_once(" = ")
+            .expect("a line is `key = value # source`");
         let (value, source) = value.split_once(" # ").unwrap_or((value, ""));
         let key = key.trim_matches('"');
         let (key, since) = key.split_once(" from ").unwrap_or((key, ""));
-        Self { key, since, value, source }
+        Self {
+            key,
+            since,
+            value,
+            source,
+        }
     }
 }
 
@@ -136,7 +156,14 @@ impl Preset {
     fn new((name, mut settings): (&'static str, Vec<Setting>)) -> Self {
         let [system, policy, beside, alone] =
             ["system", "policy", "beside", "alone"].map(|key| take(&mut settings, key));
-        Self { name, system, policy, settings, beside, is_alone: alone == "true" }
+        Self {
+            name,
+            system,
+            policy,
+            settings,
+            beside,
+            is_alone: alone == "true",
+        }
     }
 
     pub fn named(name: &str) -> Option<&'static Self> {
@@ -162,7 +189,14 @@ impl System {
     fn new(name: &'static str, mut settings: Vec<Setting>) -> Self {
         let [title, version, usual] =
             ["title", "version", "usual"].map(|key| take(&mut settings, key));
-        Self { name, title, version, usual, settings, levels: Default::default() }
+        Self {
+            name,
+            title,
+            version,
+            usual,
+            settings,
+            levels: Default::default(),
+        }
     }
 
     /// The system with this name, or with a policy of this name.
@@ -177,7 +211,10 @@ impl System {
     }
 
     pub fn variant(&self) -> Variant {
-        Variant { version: self.version.to_owned(), is_plain: false }
+        Variant {
+            version: self.version.to_owned(),
+            is_plain: false,
+        }
     }
 
     /// What holds in a version and configuration: the policy, and settings of a scenario.
@@ -205,7 +242,10 @@ impl System {
             (usual, false) => format!("usual configuration ({usual})"),
         };
         let version = if variant.version.is_empty() { "" } else { " " };
-        format!("{}{version}{}, {configuration}", self.title, variant.version)
+        format!(
+            "{}{version}{}, {configuration}",
+            self.title, variant.version
+        )
     }
 }
 
@@ -213,9 +253,11 @@ impl PolicyConfig {
     /// The real system that it is the load balancer of; `None` for a policy alone.
     pub fn system(&self) -> Option<(&'static System, &Variant)> {
         match self {
-            Self::Preset(PresetPolicy { of, variant: Some(variant), .. }) => {
-                Some((System::of(of)?, variant))
-            }
+            Self::Preset(PresetPolicy {
+                of,
+                variant: Some(variant),
+                ..
+            }) => Some((System::of(of)?, variant)),
             _ => None,
         }
     }
@@ -238,11 +280,18 @@ pub(super) fn called(
     })?;
     let version = variant.as_ref().map_or("", |variant| &variant.version);
     let policy = preset.policy(version, given);
-    let name = system.filter(|system| system.name == name).map_or(preset.name, |s| s.name);
+    let name = system
+        .filter(|system| system.name == name)
+        .map_or(preset.name, |s| s.name);
     if name == preset.policy {
         return Some(policy);
     }
-    Some(PolicyConfig::Preset(PresetPolicy { name, of: name, policy: Box::new(policy), variant }))
+    Some(PolicyConfig::Preset(PresetPolicy {
+        name,
+        of: name,
+        policy: Box::new(policy),
+        variant,
+    }))
 }
 
 #[cfg(test)]
@@ -260,15 +309,29 @@ mod tests {
     fn presets_state_every_parameter_and_its_source() {
         let mut names = BTreeSet::new();
         for preset in PRESETS.iter() {
-            let Preset { name, system, settings, .. } = preset;
+            let Preset {
+                name,
+                system,
+                settings,
+                ..
+            } = preset;
             assert!(names.insert(name) && !system.is_empty(), "{name}");
             let version = System::of(name).map_or("", |system| system.version);
             let stated = of_version(settings.iter(), version);
-            let stated = stated.iter().map(|s| (s.key.to_owned(), Written::Value(s.value.into())));
+            let stated = stated
+                .iter()
+                .map(|s| (s.key.to_owned(), Written::Value(s.value.into())));
             let changes = format!("policy = '{name}'\nworkload.keys = {{ uniform.count = 9 }}");
             let called = &fleet(&changes).policies[0];
-            assert_eq!(called.plain().written(), stated.collect::<Vec<_>>(), "{name}");
-            assert!(settings.iter().all(|setting| setting.source.len() > 8), "{name}");
+            assert_eq!(
+                called.plain().written(),
+                stated.collect::<Vec<_>>(),
+                "{name}"
+            );
+            assert!(
+                settings.iter().all(|setting| setting.source.len() > 8),
+                "{name}"
+            );
             assert_eq!(called.name(), *name);
         }
     }
@@ -277,10 +340,22 @@ mod tests {
     fn systems_differ_by_version_and_configuration() {
         for (policy, expected) in [
             ("'haproxy'", "fast_weighted_round_robin"),
-            ("{ haproxy.version = '3.3' }", "ring_random draws=2;ties=later"),
-            ("{ haproxy.version = '3.10' }", "ring_random draws=2;ties=rate"),
-            ("{ haproxy_leastconn.version = '2.6' }", "least_connections ties=oldest"),
-            ("{ haproxy_leastconn.version = '3.2' }", "least_connections ties=random"),
+            (
+                "{ haproxy.version = '3.3' }",
+                "ring_random draws=2;ties=later",
+            ),
+            (
+                "{ haproxy.version = '3.10' }",
+                "ring_random draws=2;ties=rate",
+            ),
+            (
+                "{ haproxy_leastconn.version = '2.6' }",
+                "least_connections ties=oldest",
+            ),
+            (
+                "{ haproxy_leastconn.version = '3.2' }",
+                "least_connections ties=random",
+            ),
             ("'grpc'", "round_robin"),
             ("{ grpc.plain = true }", "pick_first"),
         ] {
@@ -297,12 +372,23 @@ mod tests {
         let text = "policy = { haproxy = {}, three = { of = 'two_choices', choices = 3 }, \
                     'inter 200ms' = { of = 'haproxy', health_checks.interval = '200ms' } }";
         let scenario = fleet(text);
-        let names = scenario.policies.iter().map(|policy| (policy.name(), policy.kind()));
-        let expected =
-            [("haproxy", "haproxy"), ("three", "two_choices"), ("inter 200ms", "haproxy")];
+        let names = scenario
+            .policies
+            .iter()
+            .map(|policy| (policy.name(), policy.kind()));
+        let expected = [
+            ("haproxy", "haproxy"),
+            ("three", "two_choices"),
+            ("inter 200ms", "haproxy"),
+        ];
         assert!(names.eq(expected), "{:?}", scenario.policies);
-        let checked =
-            |policy| scenario.balancer(policy).health.health_checks.map(|c| c.interval_ns);
+        let checked = |policy| {
+            scenario
+                .balancer(policy)
+                .health
+                .health_checks
+                .map(|c| c.interval_ns)
+        };
         assert_eq!([0, 2].map(checked), [Some(2 * SECOND), Some(SECOND / 5)]);
         assert!(scenario.policies[1].params().contains("choices=3"));
         let read = Scenario::parse(&scenario.to_toml(), &[], &|_| Err(String::new()));
@@ -313,7 +399,11 @@ mod tests {
     #[test]
     fn names_of_systems_begin_no_policy() {
         assert!(POLICIES.iter().all(|(name, _)| System::of(name).is_none()));
-        assert!(SYSTEMS.iter().all(|system| PolicyConfig::called(system.name).is_some()));
+        assert!(
+            SYSTEMS
+                .iter()
+                .all(|system| PolicyConfig::called(system.name).is_some())
+        );
     }
 
     #[test]
@@ -322,7 +412,10 @@ mod tests {
         let takes_part = |name: &&Preset| tournament.contains(&format!("\"{}\"", name.name));
         // One sends all requests of a client to one server, the others are for servers that remember.
         let others = ["pick_first", "cache_aware", "score"];
-        for preset in PRESETS.iter().filter(|preset| !others.contains(&preset.policy)) {
+        for preset in PRESETS
+            .iter()
+            .filter(|preset| !others.contains(&preset.policy))
+        {
             let mut same = PRESETS.iter().filter(|other| other.policy == preset.policy);
             assert!(same.any(|other| takes_part(&other)), "{}", preset.name);
         }

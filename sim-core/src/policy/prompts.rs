@@ -33,12 +33,26 @@ impl SentPrompts {
     /// `hears`: see [`KNOWS`].
     pub fn new(fleet: &Fleet, hears: bool) -> Self {
         let sent = |&size: &u64| {
-            let limits = MemoryLimits { size, keep_ns: None };
+            let limits = MemoryLimits {
+                size,
+                keep_ns: None,
+            };
             let [memory, shared] = Default::default();
-            Sent { limits, memory, tokens: 0, own: 0, shared, unread: Vec::new() }
+            Sent {
+                limits,
+                memory,
+                tokens: 0,
+                own: 0,
+                shared,
+                unread: Vec::new(),
+            }
         };
         let servers = fleet.memories.iter().map(sent).collect();
-        Self { parts: fleet.parts.clone(), hears, servers }
+        Self {
+            parts: fleet.parts.clone(),
+            hears,
+            servers,
+        }
     }
 
     /// What a server probably remembers of a prompt [tokens].
@@ -62,7 +76,10 @@ impl SentPrompts {
 
     /// What a server would have to read, up to the end of this prompt [tokens].
     pub fn to_read(&self, server: u32, prompt: u64) -> u64 {
-        let unread = self.servers[server as usize].unread.iter().map(|&(_, tokens)| tokens);
+        let unread = self.servers[server as usize]
+            .unread
+            .iter()
+            .map(|&(_, tokens)| tokens);
         unread.sum::<u64>() + self.size(prompt) - self.found(server, prompt)
     }
 
@@ -79,15 +96,32 @@ impl SentPrompts {
 
     pub fn note(&mut self, server: ServerId, prompt: u64, begins: bool) {
         let (size, own) = (self.size(prompt), self.own(prompt));
-        let unread = if begins { size - self.found(server.0, prompt) } else { 0 };
-        let Self { parts, hears, servers } = self;
+        let unread = if begins {
+            size - self.found(server.0, prompt)
+        } else {
+            0
+        };
+        let Self {
+            parts,
+            hears,
+            servers,
+        } = self;
         let sent = &mut servers[server.0 as usize];
         if begins {
             if !*hears {
-                sent.memory.keep(&sent.limits, parts, parts.asked(prompt), 0);
+                sent.memory
+                    .keep(&sent.limits, parts, parts.asked(prompt), 0);
             }
             sent.unread.push((prompt, unread));
-            sent.shared.keep(&MemoryLimits { size: u64::MAX, keep_ns: None }, parts, prompt, 0);
+            sent.shared.keep(
+                &MemoryLimits {
+                    size: u64::MAX,
+                    keep_ns: None,
+                },
+                parts,
+                prompt,
+                0,
+            );
             sent.tokens += size;
             sent.own += own;
         } else {
@@ -135,7 +169,11 @@ mod tests {
     fn what_prompts_have_in_common_is_read_and_held_once() {
         let setup = Setup::new(&fleet(PROMPTS), 0, 0);
         let [one, two] = [1, 2];
-        let tell = |kind, memory| SignalMessage { kind, memory, ..SignalMessage::default() };
+        let tell = |kind, memory| SignalMessage {
+            kind,
+            memory,
+            ..SignalMessage::default()
+        };
         for hears in [false, true] {
             let mut prompts = SentPrompts::new(&setup.fleet, hears);
             let state = |prompts: &SentPrompts| {

@@ -18,6 +18,8 @@ impl Parameters for RandomConfig {
 impl Policy for RandomConfig {
     #[inline]
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        candidates.draw_eligible(self.capacity_gate, stream).map(ServerId)
+        candidates
+            .draw_eligible(self.capacity_gate, stream)
+            .map(ServerId)
     }
 }

@@ -58,7 +58,10 @@ impl Watch {
 
     /// Calls `look` for every server that may have changed, in order of ids. It returns whether the server has.
     pub fn update(&mut self, candidates: &Candidates<'_>, mut look: impl FnMut(u32) -> bool) {
-        if self.outlook.is_some_and(|outlook| candidates.is_within(&outlook)) {
+        if self
+            .outlook
+            .is_some_and(|outlook| candidates.is_within(&outlook))
+        {
             // News come in no fixed order, and some servers have several.
             self.changed.extend(candidates.excluded());
             match &mut self.changed[..] {
@@ -83,7 +86,10 @@ impl Watch {
         }
         self.changed.clear();
         if cfg!(debug_assertions) && candidates.at_ns().is_multiple_of(CHECKED) {
-            assert!((0..candidates.len()).all(|server| !look(server)), "a change was missed");
+            assert!(
+                (0..candidates.len()).all(|server| !look(server)),
+                "a change was missed"
+            );
         }
         // It is excluded from this selection only.
         self.changed.extend(candidates.excluded());
@@ -121,7 +127,10 @@ impl Ranking {
             Winner::Oldest => Order::Oldest(Queues::new(servers)),
             Winner::Random => Order::Random(Ties::new(servers)),
         };
-        Self { watch: Watch::default(), order }
+        Self {
+            watch: Watch::default(),
+            order,
+        }
     }
 
     /// The eligible server with the least key. `rank` gives the key of a server, and the number of its last change.

@@ -208,7 +208,12 @@ impl PolicyConfig {
         let of = self.name();
         Self::Preset(match self {
             Self::Preset(preset) => PresetPolicy { name, ..preset },
-            policy => PresetPolicy { name, of, policy: Box::new(policy), variant: None },
+            policy => PresetPolicy {
+                name,
+                of,
+                policy: Box::new(policy),
+                variant: None,
+            },
         })
     }
 

@@ -29,11 +29,19 @@ impl Parameters for RingHashConfig {
         let (least, most) = (self.minimum_ring_size, self.maximum_ring_size);
         let message =
             format_args!("is out of range; allowed: minimum_ring_size ({least}) to {RING_MAX}");
-        checker.check(least <= most, "maximum_ring_size", &["minimum_ring_size"], message);
+        checker.check(
+            least <= most,
+            "maximum_ring_size",
+            &["minimum_ring_size"],
+            message,
+        );
     }
 
     fn needs(&self) -> Needs {
-        Needs { keys: true, ..Needs::default() }
+        Needs {
+            keys: true,
+            ..Needs::default()
+        }
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
@@ -46,7 +54,9 @@ impl Parameters for RingHashConfig {
 impl RingHashConfig {
     /// Points on the ring of servers with this sum of weights, at least.
     pub fn size(&self, weights: f64) -> u32 {
-        let points = self.points_per_weight.map(|points| (f64::from(points) * weights) as u32);
+        let points = self
+            .points_per_weight
+            .map(|points| (f64::from(points) * weights) as u32);
         points.unwrap_or(self.minimum_ring_size)
     }
 }

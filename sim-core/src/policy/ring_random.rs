@@ -85,9 +85,15 @@ impl Ring {
 
     /// The closest point with this property.
     fn closest(&self, at: u32, is_in: impl Fn(&Point) -> bool) -> Option<&Point> {
-        let (before, after) = self.points.split_at(self.points.partition_point(|p| p.at < at));
+        let (before, after) = self
+            .points
+            .split_at(self.points.partition_point(|p| p.at < at));
         let next = after.iter().chain(before).find(|point| is_in(point))?;
-        let last = before.iter().rev().chain(after.iter().rev()).find(|point| is_in(point))?;
+        let last = before
+            .iter()
+            .rev()
+            .chain(after.iter().rev())
+            .find(|point| is_in(point))?;
         let is_last = at.wrapping_sub(last.at) <= next.at.wrapping_sub(at);
         Some(if is_last { last } else { next })
     }
@@ -125,14 +131,24 @@ impl Rate {
         let second = at_ns / SECOND;
         match second - self.second {
             0 => self,
-            1 => Self { second, present: 0, before: self.present },
-            _ => Self { second, present: 0, before: 0 },
+            1 => Self {
+                second,
+                present: 0,
+                before: self.present,
+            },
+            _ => Self {
+                second,
+                present: 0,
+                before: 0,
+            },
         }
     }
 
     /// Requests within the last second, if those of the second before were evenly spread.
     fn per_second(self, at_ns: Nanos) -> f64 {
-        let Self { present, before, .. } = self.at(at_ns);
+        let Self {
+            present, before, ..
+        } = self.at(at_ns);
         let left = 1.0 - (at_ns % SECOND) as f64 / SECOND as f64;
         f64::from(present) + f64::from(before) * left
     }
@@ -150,7 +166,10 @@ impl RingRandom {
         Some(ring.closest(stream.next_u32(), is_in)?.server)
     }
 
-    #[expect(clippy::float_cmp, reason = "equal fractions of small numbers are equal to the bit")]
+    #[expect(
+        clippy::float_cmp,
+        reason = "equal fractions of small numbers are equal to the bit"
+    )]
     fn loses(&self, candidates: &Candidates<'_>, later: u32, best: u32) -> bool {
         let weight = |s: u32| self.weights[s as usize] * candidates.weight_share(s);
         // Fractions are compared by cross multiplication.
@@ -192,7 +211,10 @@ mod tests {
     #[test]
     fn servers_have_the_shares_of_the_ring_of_haproxy() {
         for (weights, expected) in [
-            (&[1.0; 10][..], &[12.1, 8.0, 9.0, 9.4, 10.9, 11.5, 7.1, 8.2, 10.5, 13.4][..]),
+            (
+                &[1.0; 10][..],
+                &[12.1, 8.0, 9.0, 9.4, 10.9, 11.5, 7.1, 8.2, 10.5, 13.4][..],
+            ),
             (&[3.0, 1.0, 2.0], &[51.0, 16.5, 32.5]),
         ] {
             let ring = Ring::new(weights);

@@ -12,8 +12,15 @@ settings! {
 
 impl Parameters for RoundRobinConfig {
     fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
-        let next = if self.random_start { below(stream, fleet.servers) } else { 0 };
-        SelectionIndex::RoundRobin(RoundRobin { next, capacity_gate: self.capacity_gate })
+        let next = if self.random_start {
+            below(stream, fleet.servers)
+        } else {
+            0
+        };
+        SelectionIndex::RoundRobin(RoundRobin {
+            next,
+            capacity_gate: self.capacity_gate,
+        })
     }
 }
 
@@ -29,7 +36,11 @@ impl Policy for RoundRobin {
         let servers = candidates.choosable();
         for _ in 0..servers {
             // A subset may have become smaller.
-            let place = if self.next < servers { self.next } else { self.next % servers };
+            let place = if self.next < servers {
+                self.next
+            } else {
+                self.next % servers
+            };
             let server = candidates.server_at(place);
             self.next = if place + 1 == servers { 0 } else { place + 1 };
             if candidates.is_eligible(server, self.capacity_gate) {

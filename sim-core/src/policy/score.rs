@@ -66,18 +66,42 @@ impl Parameters for ScoreConfig {
     fn check(&self, checker: &mut Checker) {
         let message = "draws in proportion to sums, and raw ones are better the lower they are; \
                        help: leave out scale = \"raw\"";
-        checker.check(!(self.pick == Pick::Weighted && self.is_raw), "pick", &["scale"], message);
+        checker.check(
+            !(self.pick == Pick::Weighted && self.is_raw),
+            "pick",
+            &["scale"],
+            message,
+        );
     }
 
     fn needs(&self) -> Needs {
-        let ScoreWeights { matching, queue, running, memory, tokens, prefill, context, .. } =
-            self.weights;
+        let ScoreWeights {
+            matching,
+            queue,
+            running,
+            memory,
+            tokens,
+            prefill,
+            context,
+            ..
+        } = self.weights;
         let knows_prompts = matching + tokens + prefill + context + self.only_above > 0.0;
         let notes = (queue + running + memory > 0.0).then_some(Notice::Heartbeats);
-        let listeners = if self.hears { Listeners::All } else { Listeners::Sender };
+        let listeners = if self.hears {
+            Listeners::All
+        } else {
+            Listeners::Sender
+        };
         let memory = (self.hears || prefill > 0.0).then_some(listeners);
         let (keys, poll_ns) = (knows_prompts, notes.map(|_| self.poll_ns));
-        Needs { keys, prompts: keys, notes, poll_ns, memory, ..Needs::default() }
+        Needs {
+            keys,
+            prompts: keys,
+            notes,
+            poll_ns,
+            memory,
+            ..Needs::default()
+        }
     }
 
     fn growth(&self) -> Growth {
@@ -120,7 +144,13 @@ struct Score {
 impl Score {
     /// Keeps those that remember enough, unless they are too busy.
     fn narrow(&mut self, prompt: u64) {
-        let Self { config, prompts, prefill_ns, scores, .. } = self;
+        let Self {
+            config,
+            prompts,
+            prefill_ns,
+            scores,
+            ..
+        } = self;
         let is_near = |server: u32| prompts.share(server, prompt) >= config.only_above;
         let least = |near: bool| {
             let servers = scores.iter().filter(|(server, _)| is_near(*server) == near);
@@ -128,7 +158,9 @@ impl Score {
         };
         let Some(near) = least(true) else { return };
         let ahead = least(false).map_or(0, |far| near.saturating_sub(far));
-        let is_patient = config.give_up_ns.is_none_or(|ns| ahead as f64 * *prefill_ns <= ns as f64);
+        let is_patient = config
+            .give_up_ns
+            .is_none_or(|ns| ahead as f64 * *prefill_ns <= ns as f64);
         if is_patient {
             scores.retain(|(server, _)| is_near(*server));
         }
@@ -139,8 +171,11 @@ impl Score {
         if weight == 0.0 {
             return;
         }
-        let amounts: Vec<f64> =
-            self.scores.iter().map(|(server, _)| amount(self, *server)).collect();
+        let amounts: Vec<f64> = self
+            .scores
+            .iter()
+            .map(|(server, _)| amount(self, *server))
+            .collect();
         let least = amounts.iter().copied().fold(f64::INFINITY, f64::min);
         let most = amounts.iter().copied().fold(f64::NEG_INFINITY, f64::max);
         for ((_, score), amount) in self.scores.iter_mut().zip(amounts) {
@@ -156,38 +191,72 @@ impl Score {
 
 impl Policy for Score {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        let ScoreConfig { weights, pick, only_above, capacity_gate, .. } = self.config;
+        let ScoreConfig {
+            weights,
+            pick,
+            only_above,
+            capacity_gate,
+            ..
+        } = self.config;
         let prompt = self.prompt;
         self.scores.clear();
-        self.scores.extend(candidates.eligible(capacity_gate).map(|server| (server, 0.0)));
+        self.scores.extend(
+            candidates
+                .eligible(capacity_gate)
+                .map(|server| (server, 0.0)),
+        );
         if only_above > 0.0 {
             self.narrow(prompt);
         }
         while pick == Pick::Two && self.scores.len() > 2 {
-            self.scores.swap_remove(below(stream, self.scores.len() as u32) as usize);
+            self.scores
+                .swap_remove(below(stream, self.scores.len() as u32) as usize);
         }
         for (server, score) in &mut self.scores {
             // Shares count as they are.
             let free = 1.0 - self.reported[*server as usize].memory_used;
-            let matching =
-                if weights.matching > 0.0 { self.prompts.share(*server, prompt) } else { 0.0 };
+            let matching = if weights.matching > 0.0 {
+                self.prompts.share(*server, prompt)
+            } else {
+                0.0
+            };
             *score = weights.matching * matching + weights.memory * free;
         }
-        self.add(weights.queue, |score, server| score.reported[server as usize].waiting);
-        self.add(weights.running, |score, server| score.reported[server as usize].running);
-        self.add(weights.requests, |_, server| candidates.state(server).own.into());
-        self.add(weights.tokens, |score, server| score.prompts.in_flight(server) as f64);
-        self.add(weights.prefill, |score, server| score.prompts.to_read(server, prompt) as f64);
-        self.add(weights.context, |score, server| score.prompts.in_use(server, prompt) as f64);
-        self.add(weights.latency, |_, server| candidates.state(server).latency_ns.into());
+        self.add(weights.queue, |score, server| {
+            score.reported[server as usize].waiting
+        });
+        self.add(weights.running, |score, server| {
+            score.reported[server as usize].running
+        });
+        self.add(weights.requests, |_, server| {
+            candidates.state(server).own.into()
+        });
+        self.add(weights.tokens, |score, server| {
+            score.prompts.in_flight(server) as f64
+        });
+        self.add(weights.prefill, |score, server| {
+            score.prompts.to_read(server, prompt) as f64
+        });
+        self.add(weights.context, |score, server| {
+            score.prompts.in_use(server, prompt) as f64
+        });
+        self.add(weights.latency, |_, server| {
+            candidates.state(server).latency_ns.into()
+        });
         if pick == Pick::Weighted
             && let Some(server) = draw_weighted(self.scores.iter().copied(), stream)
         {
             return Some(ServerId(server));
         }
-        let best = self.scores.iter().map(|(_, score)| *score).reduce(f64::max)?;
+        let best = self
+            .scores
+            .iter()
+            .map(|(_, score)| *score)
+            .reduce(f64::max)?;
         self.scores.retain(|(_, score)| *score >= best);
-        Some(ServerId(self.scores[below(stream, self.scores.len() as u32) as usize].0))
+        Some(ServerId(
+            self.scores[below(stream, self.scores.len() as u32) as usize].0,
+        ))
     }
 
     fn on_note(&mut self, note: &SignalMessage, _: Nanos) {
@@ -207,7 +276,9 @@ impl Policy for Score {
 
     /// As Dynamo's routers: nothing is read where answers are written, and nothing stays where prompts are read.
     fn ask_for_decoder(&mut self, decodes: bool) {
-        let ScoreWeights { prefill, context, .. } = &mut self.config.weights;
+        let ScoreWeights {
+            prefill, context, ..
+        } = &mut self.config.weights;
         *(if decodes { prefill } else { context }) = 0.0;
     }
 

@@ -58,7 +58,11 @@ fn presets() -> impl Iterator<Item = &'static str> {
 fn names(custom: &[PolicyConfig]) -> impl Iterator<Item = &'static str> {
     let policies = || POLICIES.iter().map(|(name, _)| *name);
     let presets = presets().filter(move |preset| policies().all(|policy| policy != *preset));
-    custom.iter().map(PolicyConfig::name).chain(policies()).chain(presets)
+    custom
+        .iter()
+        .map(PolicyConfig::name)
+        .chain(policies())
+        .chain(presets)
 }
 
 fn called(name: &str, custom: &[PolicyConfig]) -> Option<PolicyConfig> {
@@ -78,8 +82,13 @@ fn named(
         Value::List(nodes) => &nodes[..],
         _ => std::slice::from_ref(item.node),
     };
-    let items = nodes.iter().map(|node| Item { path: item.path.clone(), node });
-    items.filter_map(|item| called(word(reader, &item, names.iter().copied())?, custom)).collect()
+    let items = nodes.iter().map(|node| Item {
+        path: item.path.clone(),
+        node,
+    });
+    items
+        .filter_map(|item| called(word(reader, &item, names.iter().copied())?, custom))
+        .collect()
 }
 
 fn tables(
@@ -93,8 +102,9 @@ fn tables(
     }
     section.allow(names(custom));
     let entries = item.node.entries();
-    let renamed =
-        entries.iter().filter(|entry| entry.node.get(OF).is_some() || is_expression(entry, custom));
+    let renamed = entries
+        .iter()
+        .filter(|entry| entry.node.get(OF).is_some() || is_expression(entry, custom));
     section.allow(renamed.map(|entry| lasting(&entry.key)));
     section.close(reader);
     let mut policies = Vec::new();
@@ -124,7 +134,11 @@ fn tables(
                     presets::called(name, variant, entry.node.entries()).expect("it was found");
             }
             let is_renamed = entry.key != policy.name() && of.is_some();
-            policies.push(if is_renamed { policy.renamed(lasting(&entry.key)) } else { policy });
+            policies.push(if is_renamed {
+                policy.renamed(lasting(&entry.key))
+            } else {
+                policy
+            });
         }
     }
     policies
@@ -168,13 +182,21 @@ impl PolicyConfig {
 
     pub(crate) fn written(&self) -> Vec<(String, Written)> {
         let mut pairs = Keys::written(|keys| self.clone().keys(keys));
-        let Self::Preset(PresetPolicy { name, of, variant, .. }) = self else { return pairs };
+        let Self::Preset(PresetPolicy {
+            name, of, variant, ..
+        }) = self
+        else {
+            return pairs;
+        };
         if name != of {
             pairs.insert(0, (OF.to_owned(), Written::text(of)));
         }
         if let Some(variant) = variant {
             pairs.push(("version".to_owned(), Written::text(&variant.version)));
-            pairs.push(("plain".to_owned(), Written::Value(variant.is_plain.to_string())));
+            pairs.push((
+                "plain".to_owned(),
+                Written::Value(variant.is_plain.to_string()),
+            ));
         }
         pairs
     }

@@ -26,10 +26,18 @@ impl Parameters for StaticStrideConfig {
     }
 
     fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
-        let counter = if self.random_start { stream.next_u32() } else { 0 };
+        let counter = if self.random_start {
+            stream.next_u32()
+        } else {
+            0
+        };
         let weights = Weights::new(fleet, &self.weights);
         let capacity_gate = self.capacity_gate;
-        boxed(StaticStride { weights, strides: Strides::new(&[], counter), capacity_gate })
+        boxed(StaticStride {
+            weights,
+            strides: Strides::new(&[], counter),
+            capacity_gate,
+        })
     }
 }
 
@@ -42,7 +50,11 @@ struct StaticStride {
 
 impl Policy for StaticStride {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let Self { weights, strides, capacity_gate } = self;
+        let Self {
+            weights,
+            strides,
+            capacity_gate,
+        } = self;
         if weights.update(candidates) {
             let by_position: Vec<f64> = (0..weights.members.len).map(|p| weights.at(p)).collect();
             *strides = Strides::new(&by_position, strides.counter);
@@ -72,7 +84,11 @@ struct Strides {
 impl Strides {
     /// A weight of 0 stands for the mean of the others.
     fn new(weights: &[f64], counter: u32) -> Self {
-        let known: Vec<f64> = weights.iter().copied().filter(|&weight| weight > 0.0).collect();
+        let known: Vec<f64> = weights
+            .iter()
+            .copied()
+            .filter(|&weight| weight > 0.0)
+            .collect();
         let mut scaled = Vec::new();
         if known.len() > 1 {
             let scale = MOST as f64 / known.iter().copied().fold(0.0, f64::max);
@@ -84,7 +100,11 @@ impl Strides {
                 scaled.clear();
             }
         }
-        Self { weights: scaled, servers: weights.len() as u32, counter }
+        Self {
+            weights: scaled,
+            servers: weights.len() as u32,
+            counter,
+        }
     }
 
     /// The next server, eligible or not.
@@ -92,7 +112,9 @@ impl Strides {
         loop {
             let (generation, server) = (self.counter / self.servers, self.counter % self.servers);
             self.counter = self.counter.wrapping_add(1);
-            let Some(&weight) = self.weights.get(server as usize) else { return server };
+            let Some(&weight) = self.weights.get(server as usize) else {
+                return server;
+            };
             let weight = u64::from(weight);
             let spread = weight * u64::from(generation) + u64::from(server) * (MOST / 2);
             if spread % MOST >= MOST - weight {
@@ -112,7 +134,9 @@ impl Strides {
                 return Some(last);
             }
         }
-        (last + 1..self.servers).chain(0..=last).find(|&server| is_eligible(server))
+        (last + 1..self.servers)
+            .chain(0..=last)
+            .find(|&server| is_eligible(server))
     }
 }
 
@@ -153,6 +177,9 @@ mod tests {
             assert_eq!(steps, [0, 1, 2, 0, 1, 2], "{weights:?}");
         }
         // An unknown weight is the mean: (65535 + 21845) / 2.
-        assert_eq!(Strides::new(&[3.0, 1.0, 0.0], 0).weights, [65_535, 21_845, 43_690]);
+        assert_eq!(
+            Strides::new(&[3.0, 1.0, 0.0], 0).weights,
+            [65_535, 21_845, 43_690]
+        );
     }
 }

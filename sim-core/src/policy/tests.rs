@@ -73,14 +73,23 @@ impl Scan {
 impl Policy for Scan {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let key = |server| (self.key)(candidates, server, self.weights[server as usize]);
-        let least = candidates.eligible(self.gate).map(key).min_by(f64::total_cmp)?;
-        let mut tied: Vec<u32> =
-            candidates.eligible(self.gate).filter(|&s| key(s).total_cmp(&least).is_eq()).collect();
+        let least = candidates
+            .eligible(self.gate)
+            .map(key)
+            .min_by(f64::total_cmp)?;
+        let mut tied: Vec<u32> = candidates
+            .eligible(self.gate)
+            .filter(|&s| key(s).total_cmp(&least).is_eq())
+            .collect();
         if self.ties == Ties::Oldest {
             tied.sort_by_key(|&server| self.changed[server as usize]);
         }
         let is_drawn = self.ties == Ties::Random && tied.len() > 1;
-        let turn = if is_drawn { below(stream, tied.len() as u32) } else { 0 };
+        let turn = if is_drawn {
+            below(stream, tied.len() as u32)
+        } else {
+            0
+        };
         Some(ServerId(tied[turn as usize]))
     }
 
@@ -115,17 +124,31 @@ struct Peer {
 
 impl Policy for NginxScan {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let NginxConfig { max_fails, fail_timeout_ns, capacity_gate } = self.config;
+        let NginxConfig {
+            max_fails,
+            fail_timeout_ns,
+            capacity_gate,
+        } = self.config;
         let at_ns = candidates.at_ns();
-        let is_unchecked =
-            |peer: &Peer| peer.checked_ns.is_none_or(|ns| at_ns - ns > fail_timeout_ns);
+        let is_unchecked = |peer: &Peer| {
+            peer.checked_ns
+                .is_none_or(|ns| at_ns - ns > fail_timeout_ns)
+        };
         let is_fit = |server: u32, peer: &Peer| {
             candidates.is_eligible(server, capacity_gate)
                 && (max_fails == 0 || peer.fails < max_fails || is_unchecked(peer))
         };
-        let score = |server| if self.is_round_robin { 0 } else { candidates.state(server).own };
+        let score = |server| {
+            if self.is_round_robin {
+                0
+            } else {
+                candidates.state(server).own
+            }
+        };
         let mut best: Option<(u32, f64)> = None;
-        for (server, peer) in (0..).zip(&self.peers).filter(|&(server, peer)| is_fit(server, peer))
+        for (server, peer) in (0..)
+            .zip(&self.peers)
+            .filter(|&(server, peer)| is_fit(server, peer))
         {
             let of_server = f64::from(score(server)) / peer.weight;
             if best.is_none_or(|(_, of_best)| of_server < of_best) {
@@ -135,10 +158,14 @@ impl Policy for NginxScan {
         let (mut best, least) = best?;
         let takes_part = |server: u32, peer: &Peer| {
             is_fit(server, peer)
-                && (f64::from(score(server)) / peer.weight).total_cmp(&least).is_eq()
+                && (f64::from(score(server)) / peer.weight)
+                    .total_cmp(&least)
+                    .is_eq()
         };
-        let count =
-            (0..).zip(&self.peers).filter(|&(server, peer)| takes_part(server, peer)).count();
+        let count = (0..)
+            .zip(&self.peers)
+            .filter(|&(server, peer)| takes_part(server, peer))
+            .count();
         if count > 1 || self.is_round_robin {
             let (mut total, mut most) = (0.0, f64::NEG_INFINITY);
             for (server, peer) in (0..).zip(&mut self.peers) {
@@ -166,7 +193,11 @@ impl Policy for NginxScan {
             FailureKind::Refused | FailureKind::Lost | FailureKind::TimedOut => true,
             FailureKind::Failed | FailureKind::Full => self.retry_on.contains(&kind),
         };
-        if !response.status.and_then(FailureKind::of).is_some_and(counts) {
+        if !response
+            .status
+            .and_then(FailureKind::of)
+            .is_some_and(counts)
+        {
             if peer.failed_ns < peer.checked_ns {
                 peer.fails = 0;
             }
@@ -236,7 +267,11 @@ fn compare(
                     Status::Full,
                 ];
                 let status = Some(status[rng.random_range(0..6)]);
-                let response = AttemptResult { at_ns, sent_ns: at_ns, status };
+                let response = AttemptResult {
+                    at_ns,
+                    sent_ns: at_ns,
+                    status,
+                };
                 policy.on_response(server, &view.states[server], &response);
                 if let Some(scan) = &mut scan {
                     scan.on_response(server, &view.states[server], &response);
@@ -259,7 +294,10 @@ fn compare(
         selected = policy.choose(&candidates, &mut draws);
         if let Some(scan) = &mut scan {
             let expected = scan.choose(&candidates, &mut same);
-            assert_eq!(selected, expected, "{parameters:?}, seed {seed}, step {step}");
+            assert_eq!(
+                selected, expected,
+                "{parameters:?}, seed {seed}, step {step}"
+            );
         }
     }
 }
@@ -271,53 +309,121 @@ fn the_first_in_order_is_that_of_a_scan() {
     // HAProxy: 0 or (in flight + 1) / weight, in whole steps of 1/256.
     let next: Key = |candidates, server, weight| {
         let own = candidates.state(server).own;
-        if own == 0 { 0.0 } else { (256 * (own + 1) / weight as u32).into() }
+        if own == 0 {
+            0.0
+        } else {
+            (256 * (own + 1) / weight as u32).into()
+        }
     };
     for seed in 0..20 {
         let mut fleet = fleet(SERVERS, 3);
         let weight = |server: u32| f64::from([1_u8, 1, 3, 2, 7][(server as usize * seed) % 5]);
         fleet.weights = (0..SERVERS).map(weight).collect();
-        let errors =
-            [vec![], vec![FailureKind::Failed], vec![FailureKind::Failed, FailureKind::Full]];
+        let errors = [
+            vec![],
+            vec![FailureKind::Failed],
+            vec![FailureKind::Failed, FailureKind::Full],
+        ];
         fleet.retry_on = errors[seed % 3].clone();
         let gate = seed % 4 == 0;
         let scan = |key, ties| {
             let (weights, changed) = (Arc::clone(&fleet.weights), vec![0; SERVERS as usize]);
-            Scan { key, ties, gate, weights, changed, step: 0 }
+            Scan {
+                key,
+                ties,
+                gate,
+                weights,
+                changed,
+                step: 0,
+            }
         };
         let compare = |parameters: &dyn Parameters, scan: Option<&mut dyn Policy>| {
             compare(&fleet, parameters, scan, seed as u64);
         };
 
-        let (ties, same) =
-            [(DrawTies::First, Ties::First), (DrawTies::Random, Ties::Random)][seed % 2];
-        for (signal, key) in
-            [(LoadSignal::Own, own), (LoadSignal::Combined, load), (LoadSignal::Reported, load)]
-        {
+        let (ties, same) = [
+            (DrawTies::First, Ties::First),
+            (DrawTies::Random, Ties::Random),
+        ][seed % 2];
+        for (signal, key) in [
+            (LoadSignal::Own, own),
+            (LoadSignal::Combined, load),
+            (LoadSignal::Reported, load),
+        ] {
             let (choices, replacement) = (None, Some(false));
-            let all = TwoChoicesConfig { choices, replacement, signal, ties, capacity_gate: gate };
+            let all = TwoChoicesConfig {
+                choices,
+                replacement,
+                signal,
+                ties,
+                capacity_gate: gate,
+            };
             compare(&all, Some(&mut scan(key, same)));
         }
         for (takes_oldest, ties) in [(true, Ties::Oldest), (false, Ties::Random)] {
-            let connections = LeastConnectionsConfig { takes_oldest, capacity_gate: gate };
+            let connections = LeastConnectionsConfig {
+                takes_oldest,
+                capacity_gate: gate,
+            };
             compare(&connections, Some(&mut scan(next, ties)));
         }
 
         let (max_fails, fail_timeout_ns) = (seed as u32 % 3, 30 * QUANTUM_NS);
-        let nginx = NginxConfig { max_fails, fail_timeout_ns, capacity_gate: gate };
+        let nginx = NginxConfig {
+            max_fails,
+            fail_timeout_ns,
+            capacity_gate: gate,
+        };
         let nginx_scan = |is_round_robin| {
-            let peer = |&weight: &f64| Peer { weight, effective: weight, ..Peer::default() };
+            let peer = |&weight: &f64| Peer {
+                weight,
+                effective: weight,
+                ..Peer::default()
+            };
             let peers = fleet.weights.iter().map(peer).collect();
             let retry_on = fleet.retry_on.clone();
-            NginxScan { config: nginx, retry_on, peers, is_round_robin }
+            NginxScan {
+                config: nginx,
+                retry_on,
+                peers,
+                is_round_robin,
+            }
         };
-        compare(&SmoothWeightedRoundRobinConfig { nginx }, Some(&mut nginx_scan(true)));
-        compare(&LeastConnectionsInTurnsConfig { nginx }, Some(&mut nginx_scan(false)));
+        compare(
+            &SmoothWeightedRoundRobinConfig { nginx },
+            Some(&mut nginx_scan(true)),
+        );
+        compare(
+            &LeastConnectionsInTurnsConfig { nginx },
+            Some(&mut nginx_scan(false)),
+        );
         // Without a scan of their own: `Watch` checks that it misses no change.
-        compare(&LeastTimeConfig { inflight: seed % 2 == 0, nginx }, None);
-        compare(&ExpressionConfig { capacity_gate: gate, ..ExpressionConfig::default() }, None);
+        compare(
+            &LeastTimeConfig {
+                inflight: seed % 2 == 0,
+                nginx,
+            },
+            None,
+        );
+        compare(
+            &ExpressionConfig {
+                capacity_gate: gate,
+                ..ExpressionConfig::default()
+            },
+            None,
+        );
         let overflow = [Overflow::Next, Overflow::Jump][seed / 2 % 2];
-        let keyed = KeyedConfig { hash_balance_factor: Some(110), overflow, capacity_gate: gate };
-        compare(&RingHashConfig { keyed, ..RingHashConfig::default() }, None);
+        let keyed = KeyedConfig {
+            hash_balance_factor: Some(110),
+            overflow,
+            capacity_gate: gate,
+        };
+        compare(
+            &RingHashConfig {
+                keyed,
+                ..RingHashConfig::default()
+            },
+            None,
+        );
     }
 }

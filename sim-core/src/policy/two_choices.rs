@@ -40,7 +40,11 @@ settings! {
 
 impl LoadSignal {
     pub(super) fn load(self, candidates: &Candidates<'_>, state: &ServerState) -> u32 {
-        if self == Self::Own { state.own } else { candidates.load_by(state) }
+        if self == Self::Own {
+            state.own
+        } else {
+            candidates.load_by(state)
+        }
     }
 }
 
@@ -65,14 +69,22 @@ impl Parameters for TwoChoicesConfig {
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let config = self.clone();
         if self.choices.is_none() {
-            let winner = if self.ties == DrawTies::Random { Winner::Random } else { Winner::First };
+            let winner = if self.ties == DrawTies::Random {
+                Winner::Random
+            } else {
+                Winner::First
+            };
             let ranking = Ranking::new(fleet, winner);
             return boxed(LeastLoaded { config, ranking });
         }
         // In subsets, priority levels and zones servers are drawn in other ways.
         let is_plain = !fleet.has_subsets && fleet.sets.is_none();
         let distinct_pair = self.choices == Some(2) && self.replacement == Some(false) && is_plain;
-        SelectionIndex::TwoChoices(TwoChoices { config, distinct_pair, drawn: Vec::new() })
+        SelectionIndex::TwoChoices(TwoChoices {
+            config,
+            distinct_pair,
+            drawn: Vec::new(),
+        })
     }
 }
 
@@ -92,7 +104,13 @@ impl TwoChoices {
         candidates: &Candidates<'_>,
         stream: &mut Stream,
     ) -> Option<ServerId> {
-        let TwoChoicesConfig { choices, replacement, signal, ties, capacity_gate } = self.config;
+        let TwoChoicesConfig {
+            choices,
+            replacement,
+            signal,
+            ties,
+            capacity_gate,
+        } = self.config;
         let mut least = Least::default();
         self.drawn.clear();
         for _ in 0..choices.unwrap_or(0) {
@@ -105,7 +123,11 @@ impl TwoChoices {
                 self.drawn.push(ServerId(server));
             }
             let load = signal.load(candidates, candidates.state(server));
-            least.offer(load, server, (ties == DrawTies::Random).then_some(&mut *stream));
+            least.offer(
+                load,
+                server,
+                (ties == DrawTies::Random).then_some(&mut *stream),
+            );
         }
         least.server()
     }
@@ -117,7 +139,10 @@ impl TwoChoices {
             return Some(server);
         }
         let mut eligible = candidates.eligible(gate);
-        eligible.clone().find(|&next| next > server).or_else(|| eligible.next())
+        eligible
+            .clone()
+            .find(|&next| next > server)
+            .or_else(|| eligible.next())
     }
 }
 
@@ -154,7 +179,10 @@ impl<K: PartialOrd> Least<K> {
 }
 
 impl Policy for TwoChoices {
-    #[expect(clippy::inline_always, reason = "a call saves every register: 20 instructions")]
+    #[expect(
+        clippy::inline_always,
+        reason = "a call saves every register: 20 instructions"
+    )]
     #[inline(always)]
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         if self.distinct_pair && candidates.reach() >= 2 {
@@ -166,7 +194,11 @@ impl Policy for TwoChoices {
                 candidates.is_eligible_by(a, of_a, gate) & candidates.is_eligible_by(b, of_b, gate)
             };
             let is_gated = self.config.capacity_gate;
-            let are_eligible = if is_gated { are_eligible(true) } else { are_eligible(false) };
+            let are_eligible = if is_gated {
+                are_eligible(true)
+            } else {
+                are_eligible(false)
+            };
             if are_eligible {
                 let load_a = self.config.signal.load(candidates, of_a);
                 let load_b = self.config.signal.load(candidates, of_b);
@@ -174,7 +206,11 @@ impl Policy for TwoChoices {
                     return Some(ServerId(if below(stream, 2) == 0 { b } else { a }));
                 }
                 // No branch: the result cannot be predicted.
-                return Some(ServerId(std::hint::select_unpredictable(load_b < load_a, b, a)));
+                return Some(ServerId(std::hint::select_unpredictable(
+                    load_b < load_a,
+                    b,
+                    a,
+                )));
             }
         }
         // A copy: the candidates of the frequent case then never have to be in memory.

@@ -17,7 +17,10 @@ settings! {
 impl Parameters for WeightedRandomConfig {
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let capacity_gate = self.capacity_gate;
-        boxed(WeightedRandom { draw: WeightedDraw::new(fleet), capacity_gate })
+        boxed(WeightedRandom {
+            draw: WeightedDraw::new(fleet),
+            capacity_gate,
+        })
     }
 }
 
@@ -37,7 +40,10 @@ impl Policy for WeightedRandom {
             }
         }
         let eligible = candidates.eligible(self.capacity_gate);
-        draw_weighted(eligible.map(|server| (ServerId(server), self.draw.weight(server))), stream)
+        draw_weighted(
+            eligible.map(|server| (ServerId(server), self.draw.weight(server))),
+            stream,
+        )
     }
 }
 
@@ -50,7 +56,10 @@ pub struct WeightedDraw {
 
 impl WeightedDraw {
     pub fn new(fleet: &Fleet) -> Self {
-        Self { weights: Arc::clone(&fleet.weights), ..Self::default() }
+        Self {
+            weights: Arc::clone(&fleet.weights),
+            ..Self::default()
+        }
     }
 
     pub fn weight(&self, server: u32) -> f64 {
@@ -83,7 +92,9 @@ impl AliasTable {
         let mut height: Vec<f64> = weights.iter().map(|weight| weight / mean).collect();
         let (mut low, mut high): (Vec<u32>, Vec<u32>) =
             (0..weights.len() as u32).partition(|&i| height[i as usize] < 1.0);
-        let mut columns: Vec<_> = (0..weights.len() as u32).map(|own| (u32::MAX, own)).collect();
+        let mut columns: Vec<_> = (0..weights.len() as u32)
+            .map(|own| (u32::MAX, own))
+            .collect();
         while let (Some(&short), Some(&tall)) = (low.last(), high.last()) {
             low.pop();
             let threshold = (height[short as usize] * 2_f64.powi(32)) as u32;
@@ -103,7 +114,11 @@ impl AliasTable {
     pub fn draw(&self, bits: u64) -> u32 {
         let column = ((bits >> 32) * self.columns.len() as u64) >> 32;
         let (threshold, other) = self.columns[column as usize];
-        if (bits as u32) < threshold { column as u32 } else { other }
+        if (bits as u32) < threshold {
+            column as u32
+        } else {
+            other
+        }
     }
 }
 

@@ -25,7 +25,10 @@ impl Parameters for WeightedTwoChoicesConfig {
 
     fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let peers = Peers::new(fleet, self.nginx);
-        boxed(WeightedTwoChoices { peers, draw: WeightedDraw::new(fleet) })
+        boxed(WeightedTwoChoices {
+            peers,
+            draw: WeightedDraw::new(fleet),
+        })
     }
 }
 
@@ -39,7 +42,11 @@ impl Policy for WeightedTwoChoices {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let peers = &mut self.peers;
         let mut first = None;
-        let mut tries = if candidates.choosable() < 2 { TRIES + 1 } else { 0 };
+        let mut tries = if candidates.choosable() < 2 {
+            TRIES + 1
+        } else {
+            0
+        };
         while tries <= TRIES {
             let server = self.draw.draw(candidates, stream)?;
             if first == Some(server) || !peers.is_fit(candidates, server) {

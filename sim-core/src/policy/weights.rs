@@ -42,7 +42,12 @@ impl WeightsConfig {
     pub(super) fn needs(&self) -> Needs {
         let notes = (self.are_reported && self.with_heartbeats).then_some(Notice::Heartbeats);
         let feedback = self.are_reported && !self.with_heartbeats;
-        Needs { counters: self.are_reported, notes, feedback, ..Needs::default() }
+        Needs {
+            counters: self.are_reported,
+            notes,
+            feedback,
+            ..Needs::default()
+        }
     }
 }
 
@@ -85,7 +90,9 @@ impl Reported {
 
     /// 0 if it must not be used.
     fn weight(&mut self, config: &WeightsConfig, at_ns: Nanos) -> f64 {
-        let Some((first_ns, last_ns)) = self.useful_ns else { return 0.0 };
+        let Some((first_ns, last_ns)) = self.useful_ns else {
+            return 0.0;
+        };
         if self.is_useful() {
             self.weight = weight(&self.used, &self.newest, config.error_penalty);
             self.used = self.newest;
@@ -94,7 +101,11 @@ impl Reported {
             self.useful_ns = None;
             return 0.0;
         }
-        if at_ns - first_ns < config.blackout_ns { 0.0 } else { self.weight }
+        if at_ns - first_ns < config.blackout_ns {
+            0.0
+        } else {
+            self.weight
+        }
     }
 }
 
@@ -118,7 +129,13 @@ impl Weights {
             (fleet.weights.to_vec(), Vec::new())
         };
         let members = Members::default();
-        Self { config: *config, members, by_id, reported, next_update_ns: 0 }
+        Self {
+            config: *config,
+            members,
+            by_id,
+            reported,
+            next_update_ns: 0,
+        }
     }
 
     /// The weight at a position of `members`; 0 if none is usable.
@@ -169,15 +186,30 @@ mod tests {
     use crate::policy::tests::{candidates, view};
 
     fn weights(by_id: Vec<f64>) -> Weights {
-        let config = WeightsConfig { are_reported: true, ..WeightsConfig::default() };
+        let config = WeightsConfig {
+            are_reported: true,
+            ..WeightsConfig::default()
+        };
         let reported = vec![Reported::default(); by_id.len()];
-        Weights { config, members: Members::default(), by_id, reported, next_update_ns: 0 }
+        Weights {
+            config,
+            members: Members::default(),
+            by_id,
+            reported,
+            next_update_ns: 0,
+        }
     }
 
     /// Of a server with two slots.
     fn counters(second: u64, completed: u32, failed: u32, busy: u64) -> Counters {
         let (at_ns, busy_ns) = (second * SECOND, busy * SECOND);
-        Counters { at_ns, completed, failed, busy_ns, slots: 2 }
+        Counters {
+            at_ns,
+            completed,
+            failed,
+            busy_ns,
+            slots: 2,
+        }
     }
 
     #[test]
@@ -194,22 +226,35 @@ mod tests {
             (60, counters(60, 50, 0, 3), &[(212, 20.0), (213, 0.0)]),
             (215, counters(215, 60, 0, 4), &[(224, 0.0), (225, 20.0)]),
         ] {
-            weights
-                .on_note(&SignalMessage { counters, ..SignalMessage::default() }, second * SECOND);
+            weights.on_note(
+                &SignalMessage {
+                    counters,
+                    ..SignalMessage::default()
+                },
+                second * SECOND,
+            );
             for &(second, expected) in expected {
                 assert!(weights.update(&candidates(&view, second * SECOND, None)));
-                assert!((weights.at(0) - expected).abs() < 1e-9, "{second}: {weights:?}");
+                assert!(
+                    (weights.at(0) - expected).abs() < 1e-9,
+                    "{second}: {weights:?}"
+                );
             }
         }
     }
 
     #[test]
     fn servers_without_weight_get_the_median() {
-        for (known, expected) in
-            [([0.0; 5], [1.0; 5]), ([0.0, 8.0, 2.0, 3.0, 0.0], [3.0, 8.0, 2.0, 3.0, 3.0])]
-        {
+        for (known, expected) in [
+            ([0.0; 5], [1.0; 5]),
+            ([0.0, 8.0, 2.0, 3.0, 0.0], [3.0, 8.0, 2.0, 3.0, 3.0]),
+        ] {
             let mut weights = weights(known.to_vec());
-            assert!(weights.members.has_changed(&candidates(&view(5, 1), 0, None)));
+            assert!(
+                weights
+                    .members
+                    .has_changed(&candidates(&view(5, 1), 0, None))
+            );
             weights.fill_with_median();
             assert_eq!(weights.by_id, expected);
         }

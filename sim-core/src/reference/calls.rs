@@ -33,13 +33,22 @@ impl<'a> Server<'a> {
     }
 
     fn bits(&self, attempt: &Attempt) -> u64 {
-        let Attempt { demand, admission, .. } = *attempt;
-        if self.setup.demand_is_service { mix(demand) ^ (admission - 1) } else { demand }
+        let Attempt {
+            demand, admission, ..
+        } = *attempt;
+        if self.setup.demand_is_service {
+            mix(demand) ^ (admission - 1)
+        } else {
+            demand
+        }
     }
 
     /// A caller is named by its server, and by how many were admitted there before it.
     fn name(&self, admission: u64) -> Session {
-        Session { number: self.id.0, earlier: admission as u32 - 1 }
+        Session {
+            number: self.id.0,
+            earlier: admission as u32 - 1,
+        }
     }
 
     /// False if the attempt needs nobody else.
@@ -49,10 +58,17 @@ impl<'a> Server<'a> {
         events: &mut Events,
         meters: &mut Meters,
     ) -> bool {
-        let Some(calls) = self.calls() else { return false };
+        let Some(calls) = self.calls() else {
+            return false;
+        };
         let left = number_of_calls(calls, self.bits(&attempt));
         if left > 0 {
-            let caller = Caller { attempt, since_ns: events.now_ns, left, is_under_way: false };
+            let caller = Caller {
+                attempt,
+                since_ns: events.now_ns,
+                left,
+                is_under_way: false,
+            };
             self.calling.callers.push(caller);
             self.call(attempt.admission, events, meters);
         }
@@ -60,7 +76,12 @@ impl<'a> Server<'a> {
     }
 
     fn is_full(&self, calls: &CallsConfig) -> bool {
-        let under_way = self.calling.callers.iter().filter(|caller| caller.is_under_way).count();
+        let under_way = self
+            .calling
+            .callers
+            .iter()
+            .filter(|caller| caller.is_under_way)
+            .count();
         calls.limit.is_some_and(|limit| under_way >= limit as usize)
     }
 
@@ -85,7 +106,11 @@ impl<'a> Server<'a> {
         caller.is_under_way = true;
         let (attempt, left) = (caller.attempt, caller.left);
         let demand = Some(demand_of_call(self.bits(&attempt), left));
-        events.calls.push(Call { at_ns: events.now_ns, caller: self.name(admission), demand });
+        events.calls.push(Call {
+            at_ns: events.now_ns,
+            caller: self.name(admission),
+            demand,
+        });
     }
 
     /// A call has ended; its caller may have gone.
@@ -125,17 +150,25 @@ impl<'a> Server<'a> {
         events: &mut Events,
         meters: &mut Meters,
     ) {
-        let place =
-            self.calling.callers.iter().position(|caller| caller.attempt.admission == admission);
+        let place = self
+            .calling
+            .callers
+            .iter()
+            .position(|caller| caller.attempt.admission == admission);
         let attempt = self.take_caller(place.expect("it waits"), events.now_ns);
         self.answer(attempt, status, events, meters);
     }
 
     fn take_caller(&mut self, place: usize, at_ns: Nanos) -> Attempt {
-        let Caller { attempt, since_ns, .. } = self.calling.callers.remove(place);
+        let Caller {
+            attempt, since_ns, ..
+        } = self.calling.callers.remove(place);
         let waited_ns = overlap_ns(self.setup, since_ns, at_ns);
         self.result.busy_ns += u128::from(waited_ns);
-        Attempt { served_ns: attempt.served_ns + waited_ns, ..attempt }
+        Attempt {
+            served_ns: attempt.served_ns + waited_ns,
+            ..attempt
+        }
     }
 
     /// Those that are cancelled or lost tell the fleet behind.
@@ -145,15 +178,24 @@ impl<'a> Server<'a> {
         events: &mut Events,
     ) -> Vec<Attempt> {
         let mut gone = Vec::new();
-        while let Some(place) =
-            self.calling.callers.iter().position(|caller| is_it(&caller.attempt))
+        while let Some(place) = self
+            .calling
+            .callers
+            .iter()
+            .position(|caller| is_it(&caller.attempt))
         {
             let is_under_way = self.calling.callers[place].is_under_way;
             let attempt = self.take_caller(place, events.now_ns);
-            self.calling.queue.retain(|admission| *admission != attempt.admission);
+            self.calling
+                .queue
+                .retain(|admission| *admission != attempt.admission);
             if is_under_way {
                 let caller = self.name(attempt.admission);
-                events.calls.push(Call { at_ns: events.now_ns, caller, demand: None });
+                events.calls.push(Call {
+                    at_ns: events.now_ns,
+                    caller,
+                    demand: None,
+                });
             }
             gone.push(attempt);
         }

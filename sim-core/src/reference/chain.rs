@@ -28,27 +28,49 @@ impl Ways {
         };
         let nodes = fleets.iter().zip(&callers).map(nodes).collect();
         let called_by_group = scenario.called_by_group();
-        Self { hop_ns: scenario.hop_ns(), callers, called_by_group, nodes }
+        Self {
+            hop_ns: scenario.hop_ns(),
+            callers,
+            called_by_group,
+            nodes,
+        }
     }
 
     /// Carries what a fleet has for the others.
     fn carry(&self, fleets: &mut [Reference<'_>], number: usize) {
         let fleet = &mut fleets[number];
         let calls = std::mem::take(&mut fleet.events.calls);
-        let ended: Vec<_> = fleet.nodes.iter_mut().flat_map(|node| node.ended.drain(..)).collect();
+        let ended: Vec<_> = fleet
+            .nodes
+            .iter_mut()
+            .flat_map(|node| node.ended.drain(..))
+            .collect();
         if let Some(caller) = self.callers[number] {
             for (at_ns, caller_name, outcome) in ended {
-                let called = Event::Called { caller: caller_name, status: answer_to(outcome) };
+                let called = Event::Called {
+                    caller: caller_name,
+                    status: answer_to(outcome),
+                };
                 fleets[caller].events.add(at_ns + self.hop_ns, called);
             }
         }
-        for Call { at_ns, caller, demand } in calls {
+        for Call {
+            at_ns,
+            caller,
+            demand,
+        } in calls
+        {
             let group = fleets[number].setup.group_of(ServerId(caller.number));
             let called = self.called_by_group[number][group];
             let Reference { setup, events, .. } = &mut fleets[called];
             if let Some(demand) = demand {
                 let key = setup.key_of_call(demand);
-                let arrival = Arrival { at_ns, demand, key, session: caller };
+                let arrival = Arrival {
+                    at_ns,
+                    demand,
+                    key,
+                    session: caller,
+                };
                 let node = self.nodes[called][caller.number as usize];
                 events.add(at_ns, Event::Call { node, arrival });
             } else {
@@ -74,8 +96,10 @@ pub fn run(fleets: &mut [Reference<'_>], scenario: &Scenario) -> Result<Nanos, M
         }
         loop {
             // Of simultaneous events, those of the fleet in front come first.
-            let next =
-                fleets.iter().zip(0..).map(|(fleet, number)| (fleet.events.next_ns(), number));
+            let next = fleets
+                .iter()
+                .zip(0..)
+                .map(|(fleet, number)| (fleet.events.next_ns(), number));
             let (_, number) = next.min().expect("there is a fleet");
             let event = fleets[number].events.take_before(at_ns + quantum_ns);
             let Some(event) = event else { break };

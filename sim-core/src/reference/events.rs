@@ -98,7 +98,11 @@ impl Events {
                 [0, caller.number, 1 + status as u32, caller.earlier]
             }
             Event::Attempt { server, attempt } => [1, server, attempt.node, attempt.number],
-            Event::Cancel { server, node, number } => [1, server, node, number],
+            Event::Cancel {
+                server,
+                node,
+                number,
+            } => [1, server, node, number],
             Event::Check { server, check } => [1, server, check.node, check.number],
             Event::CheckAnswer { check, status, .. } => {
                 [2, status as u32, check.number, check.node]
@@ -111,9 +115,10 @@ impl Events {
             Event::HangUp { caller } => [7, caller.earlier, caller.number, 0],
             Event::QueueTimeout { node, serial } => [8, node, serial, 0],
             Event::Arrival { node, .. } => [9, node, 0, 0],
-            Event::Call { node, arrival: Arrival { session, .. } } => {
-                [9, node, session.number, session.earlier]
-            }
+            Event::Call {
+                node,
+                arrival: Arrival { session, .. },
+            } => [9, node, session.number, session.earlier],
         };
         self.added += 1;
         self.queue.insert((at_ns, order, self.added), event);
@@ -124,16 +129,24 @@ impl Events {
     }
 
     pub fn respond(&mut self, attempt: Attempt, status: Status) {
-        self.add_after(attempt.response_delay_ns, Event::Response { attempt, status });
+        self.add_after(
+            attempt.response_delay_ns,
+            Event::Response { attempt, status },
+        );
     }
 
     pub fn next_ns(&self) -> Nanos {
-        self.queue.first_key_value().map_or(Nanos::MAX, |((at_ns, ..), _)| *at_ns)
+        self.queue
+            .first_key_value()
+            .map_or(Nanos::MAX, |((at_ns, ..), _)| *at_ns)
     }
 
     /// Takes the next event before `end_ns`; its moment is the present one.
     pub fn take_before(&mut self, end_ns: Nanos) -> Option<Event> {
-        let first = self.queue.first_entry().filter(|first| first.key().0 < end_ns)?;
+        let first = self
+            .queue
+            .first_entry()
+            .filter(|first| first.key().0 < end_ns)?;
         let ((at_ns, ..), event) = first.remove_entry();
         self.now_ns = at_ns;
         Some(event)

@@ -21,7 +21,11 @@ const CALLS: &[&str] = &[
 fn with_calls(text: &str, fleet: &str, rng: &mut Stream) -> String {
     let calls = CALLS[rng.random_range(0..CALLS.len())].replace("FLEET", fleet);
     let both = text.replace("{ name = '", &format!("{{ {calls}, name = '"));
-    if rng.random_bool(0.5) { both } else { both.replacen(&format!("{calls}, "), "", 1) }
+    if rng.random_bool(0.5) {
+        both
+    } else {
+        both.replacen(&format!("{calls}, "), "", 1)
+    }
 }
 
 fn parse(text: &str) -> Result<Scenario, Vec<String>> {
@@ -54,13 +58,20 @@ fn random_fleets(seed: u64, rng: &mut Stream) -> (String, Scenario) {
             Ok(scenario) => return (text, scenario),
             Err(keys) => keys,
         };
-        assert!(!keys.iter().any(String::is_empty), "seed {seed} is no TOML:\n{text}");
+        assert!(
+            !keys.iter().any(String::is_empty),
+            "seed {seed} is no TOML:\n{text}"
+        );
         let is_wrong = |line: &&str| {
             let key = line.split(" = ").next().unwrap_or_default();
-            keys.iter().any(|wrong| wrong.starts_with(key) || key.starts_with(wrong.as_str()))
+            keys.iter()
+                .any(|wrong| wrong.starts_with(key) || key.starts_with(wrong.as_str()))
         };
         let left: Vec<&str> = text.lines().filter(|line| !is_wrong(line)).collect();
-        assert!(left.len() < text.lines().count(), "seed {seed}: {keys:?}\n{text}");
+        assert!(
+            left.len() < text.lines().count(),
+            "seed {seed}: {keys:?}\n{text}"
+        );
         text = left.join("\n") + "\n";
     }
 }
@@ -83,20 +94,29 @@ fn compare(seed: u64) -> Vec<bool> {
     let mut rng = stream(seed, 0, Purpose::Policy, 0);
     let (text, scenario) = random_fleets(seed, &mut rng);
     let expected = agreed(seed, &text, &scenario, &mut rng);
-    OCCURRENCES.iter().map(|(.., shows)| expected.behind.iter().any(|run| shows(run))).collect()
+    OCCURRENCES
+        .iter()
+        .map(|(.., shows)| expected.behind.iter().any(|run| shows(run)))
+        .collect()
 }
 
 #[test]
 fn random_fleets_behind_fleets_agree_with_the_reference() {
     let times = if is_campaign() { 10 } else { 1 };
     let seeds = (0..100 * times as u64).into_par_iter();
-    let found: Vec<Vec<bool>> =
-        seeds.filter(|seed| is_chosen(&seed.to_string())).map(compare).collect();
+    let found: Vec<Vec<bool>> = seeds
+        .filter(|seed| is_chosen(&seed.to_string()))
+        .map(compare)
+        .collect();
     if std::env::var_os("LBSIM_CASE").is_some() {
         return;
     }
     for (kind, (name, least, _)) in OCCURRENCES.iter().enumerate() {
         let count = found.iter().filter(|kinds| kinds[kind]).count();
-        assert!(count >= least * times, "{name}: in {count} of {} scenarios", found.len());
+        assert!(
+            count >= least * times,
+            "{name}: in {count} of {} scenarios",
+            found.len()
+        );
     }
 }

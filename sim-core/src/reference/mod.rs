@@ -7,9 +7,9 @@
 //! signals, changes of speed, shedding, subsets, priorities, membership, clients in a closed loop.
 
 mod calls;
+mod chain;
 mod events;
 mod fleets_tests;
-mod chain;
 mod node;
 mod requests;
 mod server;
@@ -102,7 +102,10 @@ fn attempt(
     let end_ns = chain::run(&mut fleets, scenario)?;
     let mut results = fleets.into_iter().map(|fleet| fleet.finish(end_ns));
     let front = results.next().expect("there is one");
-    Ok(RunResult { behind: results.map(Arc::new).collect(), ..front })
+    Ok(RunResult {
+        behind: results.map(Arc::new).collect(),
+        ..front
+    })
 }
 
 fn fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Reference<'a> {
@@ -111,7 +114,9 @@ fn fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Re
     let mut reference = Reference {
         setup,
         events: Events::default(),
-        servers: (0..setup.servers).map(|id| Server::new(setup, ServerId(id))).collect(),
+        servers: (0..setup.servers)
+            .map(|id| Server::new(setup, ServerId(id)))
+            .collect(),
         nodes: (0..setup.nodes).map(node).collect(),
         roster,
         links: Links::default(),
@@ -127,7 +132,10 @@ fn fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Re
     };
     for (turn, record) in (0..).zip(trace) {
         let node = setup.split.node_of(turn, record.at_ns);
-        let arrival = Event::Arrival { node, record: Some(*record) };
+        let arrival = Event::Arrival {
+            node,
+            record: Some(*record),
+        };
         reference.events.add(record.at_ns, arrival);
     }
     (0..setup.nodes).for_each(|node| reference.plan_arrival(node));
@@ -158,7 +166,12 @@ impl Reference<'_> {
         self.truth.advance(setup, quantum);
         for node in &mut self.nodes {
             node.judge(
-                &Now { setup, truth: &self.truth, links: &self.links, quantum },
+                &Now {
+                    setup,
+                    truth: &self.truth,
+                    links: &self.links,
+                    quantum,
+                },
                 &mut self.events,
             );
         }
@@ -170,23 +183,49 @@ impl Reference<'_> {
     }
 
     fn autoscale(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<Change>>> {
-        let Self { setup, servers, autoscalers, .. } = self;
-        let due = autoscalers.iter_mut().filter(|autoscaler| autoscaler.next_due() == quantum);
+        let Self {
+            setup,
+            servers,
+            autoscalers,
+            ..
+        } = self;
+        let due = autoscalers
+            .iter_mut()
+            .filter(|autoscaler| autoscaler.next_due() == quantum);
         let mut changes: Vec<_> = due
             .flat_map(|one| one.advance(quantum, |id| servers[id as usize].worked_ns(at_ns)))
             .collect();
         changes.retain(|change| !setup.plan.servers.contains(change));
-        if changes.is_empty() { Ok(()) } else { Err(changes) }
+        if changes.is_empty() {
+            Ok(())
+        } else {
+            Err(changes)
+        }
     }
 
     fn server_faults(&mut self, quantum: u64) {
-        let Self { setup, servers, events, .. } = self;
-        for fault in setup.plan.servers.iter().filter(|fault| fault.quantum == quantum) {
+        let Self {
+            setup,
+            servers,
+            events,
+            ..
+        } = self;
+        for fault in setup
+            .plan
+            .servers
+            .iter()
+            .filter(|fault| fault.quantum == quantum)
+        {
             for server in &mut servers[fault.first as usize..fault.end as usize] {
                 server.change(fault.change, events);
             }
         }
-        for fault in setup.plan.reports.iter().filter(|fault| fault.quantum == quantum) {
+        for fault in setup
+            .plan
+            .reports
+            .iter()
+            .filter(|fault| fault.quantum == quantum)
+        {
             for server in &mut servers[fault.first as usize..fault.end as usize] {
                 server.misreport.change(fault.change);
             }
@@ -194,19 +233,35 @@ impl Reference<'_> {
     }
 
     fn tell_clients(&mut self) {
-        let Some(first) = self.nodes.first() else { return };
+        let Some(first) = self.nodes.first() else {
+            return;
+        };
         let mut cookies = first.cookies.clone();
         let notes = self
             .nodes
             .iter_mut()
             .filter_map(|node| Some((&mut **node.sessions.as_mut()?, &mut node.meters)));
         tell_clients(self.setup, &mut cookies, notes);
-        self.nodes.iter_mut().for_each(|node| node.cookies.clone_from(&cookies));
+        self.nodes
+            .iter_mut()
+            .for_each(|node| node.cookies.clone_from(&cookies));
     }
 
     fn node_faults(&mut self, quantum: u64) {
-        let Self { setup, roster, nodes, truth, links, .. } = self;
-        let now = Now { setup, truth, links, quantum };
+        let Self {
+            setup,
+            roster,
+            nodes,
+            truth,
+            links,
+            ..
+        } = self;
+        let now = Now {
+            setup,
+            truth,
+            links,
+            quantum,
+        };
         while roster.change(setup, quantum, |id, change, starts| {
             let node = &mut nodes[id as usize];
             match change {
@@ -241,9 +296,16 @@ impl Reference<'_> {
         let Some(config) = &setup.gossip else { return };
         while let Some(first) = self.messages.first_entry().filter(|m| m.key().0 <= quantum) {
             let ((_, id, from, _), message) = first.remove_entry();
-            let Payload::Gossip(message) = message else { continue };
+            let Payload::Gossip(message) = message else {
+                continue;
+            };
             if self.roster.is_up(id) && !self.links.cut_between(from, id) {
-                let Node { sharing, view, index, .. } = &mut self.nodes[id as usize];
+                let Node {
+                    sharing,
+                    view,
+                    index,
+                    ..
+                } = &mut self.nodes[id as usize];
                 let response = sharing.receive(config, view, from, &message, |server, state| {
                     index.on_report(server, state);
                 });
@@ -253,7 +315,12 @@ impl Reference<'_> {
             }
         }
         for id in 0..setup.nodes {
-            let Node { sharing, view, cluster, .. } = &mut self.nodes[id as usize];
+            let Node {
+                sharing,
+                view,
+                cluster,
+                ..
+            } = &mut self.nodes[id as usize];
             if sharing.rounds.due == Some(quantum) {
                 let peers = draw_peers(setup, config, id, cluster, sharing);
                 let open = |&peer: &u32| sharing.open(config, peer, &view.versions);
@@ -267,11 +334,26 @@ impl Reference<'_> {
     }
 
     fn send(&mut self, quantum: u64, from: u32, to: u32, message: Message) {
-        let Some(config) = &self.setup.gossip else { return };
+        let Some(config) = &self.setup.gossip else {
+            return;
+        };
         let Node { outbox, meters, .. } = &mut self.nodes[from as usize];
         let postage = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
-        outbox.send(self.setup, meters, quantum, to, Payload::Gossip(message), postage);
-        for Letter { to, arrival, sequence, payload } in outbox.letters.drain(..) {
+        outbox.send(
+            self.setup,
+            meters,
+            quantum,
+            to,
+            Payload::Gossip(message),
+            postage,
+        );
+        for Letter {
+            to,
+            arrival,
+            sequence,
+            payload,
+        } in outbox.letters.drain(..)
+        {
             self.messages.insert((arrival, to, from, sequence), payload);
         }
     }
@@ -290,9 +372,19 @@ impl Reference<'_> {
 
     fn observe(&mut self, quantum: u64, at_ns: Nanos) {
         self.record_latencies();
-        let Self { setup, roster, nodes, servers, recorders, .. } = self;
+        let Self {
+            setup,
+            roster,
+            nodes,
+            servers,
+            recorders,
+            ..
+        } = self;
         let held = |node: usize, server: u32| {
-            nodes[node].view.held(ServerId(server)).filter(|_| roster.is_running(node as u32))
+            nodes[node]
+                .view
+                .held(ServerId(server))
+                .filter(|_| roster.is_running(node as u32))
         };
         let newest = |server: u32| servers[server as usize].reported;
         recorders.consistency.update(setup, quantum, newest, held);
@@ -300,14 +392,18 @@ impl Reference<'_> {
             return;
         }
         if quantum.is_multiple_of(setup.herd_quanta) {
-            let arrived: Vec<u32> =
-                servers.iter_mut().map(|server| std::mem::take(&mut server.arrived)).collect();
+            let arrived: Vec<u32> = servers
+                .iter_mut()
+                .map(|server| std::mem::take(&mut server.arrived))
+                .collect();
             let (most, total) = (arrived.iter().max(), arrived.iter().sum::<u32>());
             recorders.record_herding(setup, at_ns, *most.unwrap_or(&0), total.into());
         }
         if quantum.is_multiple_of(setup.sample_quanta) || at_ns == setup.window_end_ns {
-            let snapshots: Vec<Snapshot> =
-                servers.iter().map(|server| server.snapshot(at_ns)).collect();
+            let snapshots: Vec<Snapshot> = servers
+                .iter()
+                .map(|server| server.snapshot(at_ns))
+                .collect();
             let observed = nodes.iter().map(|node| NodeSample {
                 view: &node.view,
                 cluster: &node.cluster,
@@ -323,7 +419,13 @@ impl Reference<'_> {
     }
 
     fn handle(&mut self, event: Event) {
-        let Self { events, servers, nodes, links, .. } = self;
+        let Self {
+            events,
+            servers,
+            nodes,
+            links,
+            ..
+        } = self;
         match event {
             Event::Completion { server, admission } => {
                 servers[server as usize].complete(admission, events, &mut self.meters);
@@ -333,12 +435,20 @@ impl Reference<'_> {
             }
             Event::Attempt { server, attempt } => servers[server as usize].arrive(attempt, events),
             Event::Cancel { server, node, .. } if links.cut_to_server(node, server) => {}
-            Event::Cancel { server, node, number } => {
+            Event::Cancel {
+                server,
+                node,
+                number,
+            } => {
                 servers[server as usize].cancel(node, number, events);
             }
             Event::Check { server, check } if links.cut_to_server(check.node, server) => {}
             Event::Check { server, check } => servers[server as usize].check(check, events),
-            Event::CheckAnswer { server, check, status } => {
+            Event::CheckAnswer {
+                server,
+                check,
+                status,
+            } => {
                 if !links.cut_to_node(server, check.node) {
                     let rules = &mut nodes[check.node as usize].rules;
                     rules.check_answered(ServerId(server), check.number, events.now_ns, status);
@@ -360,11 +470,19 @@ impl Reference<'_> {
                 let is_blamed = self.setup.workload.attempts.blames_late_servers();
                 nodes[node as usize].time_out(request, is_blamed, events);
             }
-            Event::AttemptTimeout { node, request, number } => {
+            Event::AttemptTimeout {
+                node,
+                request,
+                number,
+            } => {
                 nodes[node as usize].time_out_attempt(request, number, events);
             }
             Event::Retry { node, request } => nodes[node as usize].retry(request, events),
-            Event::Hedge { node, request, number } => {
+            Event::Hedge {
+                node,
+                request,
+                number,
+            } => {
                 nodes[node as usize].hedge(request, number, events);
             }
             Event::QueueTimeout { node, serial } => {
@@ -372,7 +490,10 @@ impl Reference<'_> {
             }
             Event::Arrival { node, record } => self.arrive(node, record),
             Event::Call { node, arrival } => self.place(node, &arrival),
-            Event::Called { caller: Session { number, earlier }, status } => {
+            Event::Called {
+                caller: Session { number, earlier },
+                status,
+            } => {
                 let meters = &mut self.meters;
                 servers[number as usize].called(u64::from(earlier) + 1, status, events, meters);
             }
@@ -398,7 +519,12 @@ impl Reference<'_> {
 
     /// A request for a load balancer may go to another one.
     fn place(&mut self, id: u32, arrival: &Arrival) {
-        let Self { events, nodes, roster, .. } = self;
+        let Self {
+            events,
+            nodes,
+            roster,
+            ..
+        } = self;
         let request = Request::new(self.setup, arrival);
         match roster.place(id, events.now_ns) {
             Destination::Here => nodes[id as usize].arrive(request, events),
@@ -411,7 +537,8 @@ impl Reference<'_> {
     fn plan_arrival(&mut self, node: u32) {
         let next_ns = self.nodes[node as usize].traffic.next_ns();
         if next_ns < Nanos::MAX {
-            self.events.add(next_ns, Event::Arrival { node, record: None });
+            self.events
+                .add(next_ns, Event::Arrival { node, record: None });
         }
     }
 
@@ -420,14 +547,30 @@ impl Reference<'_> {
         let setup = self.setup;
         let quantum = end_ns / setup.ticks.quantum_ns;
         self.truth.advance(setup, quantum);
-        let now = Now { setup, truth: &self.truth, links: &self.links, quantum };
+        let now = Now {
+            setup,
+            truth: &self.truth,
+            links: &self.links,
+            quantum,
+        };
         let is_attempt = |event: &&Event| matches!(event, Event::Attempt { .. });
         let on_their_way = self.events.queue.values().filter(is_attempt).count() as u64;
         let result = &mut self.recorders.result;
         (result.end_ns, result.cut_off) = (end_ns, self.cut_off);
-        result.servers = self.servers.iter().map(|server| server.result(end_ns)).collect();
+        result.servers = self
+            .servers
+            .iter()
+            .map(|server| server.result(end_ns))
+            .collect();
         result.latency = self.latency;
-        self.nodes.iter_mut().for_each(|node| node.finish(&now, result));
-        collect::assemble(setup, self.recorders, &self.meters.until(quantum), on_their_way)
+        self.nodes
+            .iter_mut()
+            .for_each(|node| node.finish(&now, result));
+        collect::assemble(
+            setup,
+            self.recorders,
+            &self.meters.until(quantum),
+            on_their_way,
+        )
     }
 }

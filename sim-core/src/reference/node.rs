@@ -104,12 +104,23 @@ impl<'a> Node<'a> {
 
     /// Stops with everything in flight.
     pub fn stop(&mut self, now: &Now<'_>) {
-        let waiting = std::mem::take(&mut self.waiting).into_iter().map(|(_, request)| request);
-        for request in std::mem::take(&mut self.requests).into_values().chain(waiting) {
-            self.close(&request, Outcome::Lost, now.quantum * self.setup.ticks.quantum_ns);
+        let waiting = std::mem::take(&mut self.waiting)
+            .into_iter()
+            .map(|(_, request)| request);
+        for request in std::mem::take(&mut self.requests)
+            .into_values()
+            .chain(waiting)
+        {
+            self.close(
+                &request,
+                Outcome::Lost,
+                now.quantum * self.setup.ticks.quantum_ns,
+            );
         }
         self.retry_budget.reset();
-        self.sessions.iter_mut().for_each(|sessions| sessions.reset());
+        self.sessions
+            .iter_mut()
+            .for_each(|sessions| sessions.reset());
         self.hedge_budget.reset();
         self.hedge_delay.iter_mut().for_each(HedgeDelay::reset);
         self.rules.stop(now, &self.view);
@@ -167,18 +178,32 @@ impl<'a> Node<'a> {
     pub fn judge(&mut self, now: &Now<'_>, events: &mut Events) {
         let rules = &mut self.rules;
         rules.apply(now, &mut self.view);
-        for (arrival_ns, message) in
-            rules.checks.iter_mut().flat_map(|checks| checks.sent.drain(..))
+        for (arrival_ns, message) in rules
+            .checks
+            .iter_mut()
+            .flat_map(|checks| checks.sent.drain(..))
         {
-            let Dispatch { server, attempt: number, demand: response_delay_ns, .. } = message;
-            let check = Check { node: self.id, number, response_delay_ns };
+            let Dispatch {
+                server,
+                attempt: number,
+                demand: response_delay_ns,
+                ..
+            } = message;
+            let check = Check {
+                node: self.id,
+                number,
+                response_delay_ns,
+            };
             events.add(arrival_ns, Event::Check { server, check });
         }
         if rules.is_running {
             for server in rules.freed.drain(..) {
                 self.index.on_report(server, &self.view.announce(server));
             }
-            rules.forgotten.drain(..).for_each(|server| self.sharing.forget(server));
+            rules
+                .forgotten
+                .drain(..)
+                .for_each(|server| self.sharing.forget(server));
         }
     }
 
@@ -190,12 +215,15 @@ impl<'a> Node<'a> {
         session: Session,
         avoid: Option<ServerId>,
     ) -> Option<ServerId> {
-        self.keeper(at_ns, session, avoid).or_else(|| self.select(at_ns, key, avoid))
+        self.keeper(at_ns, session, avoid)
+            .or_else(|| self.select(at_ns, key, avoid))
     }
 
     fn keeper(&self, at_ns: Nanos, session: Session, avoid: Option<ServerId>) -> Option<ServerId> {
         let candidates = Candidates::new(&self.view, &self.freshness(at_ns), at_ns, avoid);
-        self.sessions.as_ref()?.keeper(self.setup, &self.cookies, session, &candidates)
+        self.sessions
+            .as_ref()?
+            .keeper(self.setup, &self.cookies, session, &candidates)
     }
 
     fn select(&mut self, at_ns: Nanos, key: u64, avoid: Option<ServerId>) -> Option<ServerId> {
@@ -224,7 +252,11 @@ impl<'a> Node<'a> {
             self.meters.least_bad += u64::from(server.is_some());
             return server;
         };
-        let warming = self.rules.warming.as_mut().filter(|_| !self.setup.policy.scales_weights());
+        let warming = self
+            .rules
+            .warming
+            .as_mut()
+            .filter(|_| !self.setup.policy.scales_weights());
         if warming.is_none_or(|warming| warming.stands(server, at_ns)) {
             return Some(server);
         }
@@ -236,7 +268,12 @@ impl<'a> Node<'a> {
         let is_measured = self.is_measured(request);
         self.meters.end(is_measured, outcome);
         self.ended.push((at_ns, request.session, outcome));
-        self.kinds.record(self.setup, (request.demand, None), request.arrived_ns..at_ns, outcome);
+        self.kinds.record(
+            self.setup,
+            (request.demand, None),
+            request.arrived_ns..at_ns,
+            outcome,
+        );
         if outcome.has_latency() {
             let latency_ns = at_ns - request.arrived_ns;
             self.meters.latency_sum_ns[usize::from(is_measured)] += u128::from(latency_ns);
@@ -262,7 +299,11 @@ impl<'a> Node<'a> {
         request.connection = connections.map_or(0, |all| all.draw(setup, number, at_ns));
         let connected = self.rules.connected(request.connection, at_ns);
         let under_way = self.requests.len() + self.waiting.len();
-        if setup.health.most_under_way().is_some_and(|most| under_way >= most) {
+        if setup
+            .health
+            .most_under_way()
+            .is_some_and(|most| under_way >= most)
+        {
             self.meters.over_limit += 1;
             return self.close(&request, Outcome::Rejected, at_ns);
         }
@@ -278,9 +319,12 @@ impl<'a> Node<'a> {
             return self.open(request, server, events);
         }
         match setup.health.on_no_server {
-            OnNoServer::Queue { limit, is_only_for_full, .. }
-                if self.waiting.len() < limit as usize
-                    && !(is_only_for_full && self.view.healthy() == 0) =>
+            OnNoServer::Queue {
+                limit,
+                is_only_for_full,
+                ..
+            } if self.waiting.len() < limit as usize
+                && !(is_only_for_full && self.view.healthy() == 0) =>
             {
                 self.wait(request, events);
             }
@@ -294,12 +338,21 @@ impl<'a> Node<'a> {
         self.waiting.push_back((serial, request));
         self.rules.track.detection.queued += 1;
         let at_ns = events.now_ns.saturating_add(wait_limit(self.setup).0);
-        events.add(at_ns, Event::QueueTimeout { node: self.id, serial });
+        events.add(
+            at_ns,
+            Event::QueueTimeout {
+                node: self.id,
+                serial,
+            },
+        );
     }
 
     /// A request has waited too long for a server, unless it has been sent since.
     pub fn end_wait(&mut self, serial: u32, at_ns: Nanos) {
-        let place = self.waiting.iter().position(|&(waiting, _)| waiting == serial);
+        let place = self
+            .waiting
+            .iter()
+            .position(|&(waiting, _)| waiting == serial);
         if let Some((_, request)) = place.and_then(|place| self.waiting.remove(place)) {
             self.close(&request, wait_limit(self.setup).1, at_ns);
         }
@@ -311,7 +364,10 @@ impl<'a> Node<'a> {
         if let Some((&name, _)) = requests.find(|(_, request)| request.session == caller) {
             self.time_out(name, false, events);
         }
-        let place = self.waiting.iter().position(|(_, request)| request.session == caller);
+        let place = self
+            .waiting
+            .iter()
+            .position(|(_, request)| request.session == caller);
         if let Some((_, request)) = place.and_then(|place| self.waiting.remove(place)) {
             self.close(&request, Outcome::TimedOut, events.now_ns);
         }
@@ -358,7 +414,10 @@ impl<'a> Node<'a> {
     pub fn finish(&mut self, now: &Now<'_>, result: &mut RunResult) {
         let waiting = self.waiting.iter().map(|(_, request)| request);
         let left = self.requests.values().chain(waiting);
-        for Request { arrived_ns, demand, .. } in left.clone() {
+        for Request {
+            arrived_ns, demand, ..
+        } in left.clone()
+        {
             self.kinds.record(
                 self.setup,
                 (*demand, None),
@@ -375,7 +434,10 @@ impl<'a> Node<'a> {
 
 /// How long a request may wait for a server [ns], and how it ends then.
 fn wait_limit(setup: &Setup) -> (Nanos, Outcome) {
-    let client = (setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX), Outcome::TimedOut);
+    let client = (
+        setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX),
+        Outcome::TimedOut,
+    );
     match setup.health.on_no_server {
         OnNoServer::Queue { timeout_ns, .. } if timeout_ns < client.0 => {
             (timeout_ns, Outcome::Rejected)
@@ -396,9 +458,22 @@ fn selection(
     };
     let mut first = stream.clone();
     let index = SelectionIndex::new(setup, id, stream);
-    let rank = |_| if config.ties == LatencyTies::Random { tie_step(&mut first) } else { 0 };
+    let rank = |_| {
+        if config.ties == LatencyTies::Random {
+            tie_step(&mut first)
+        } else {
+            0
+        }
+    };
     let ranks = (0..setup.servers).map(rank).collect();
-    (index, Some(LatencyScan { config, ranks, newest: 0 }))
+    (
+        index,
+        Some(LatencyScan {
+            config,
+            ranks,
+            newest: 0,
+        }),
+    )
 }
 
 /// The server with the lowest latency; of several, the one that was chosen the longest ago.
@@ -413,7 +488,9 @@ impl LatencyScan {
         let eligible =
             (0..candidates.len()).filter(|&s| candidates.is_eligible(s, self.config.capacity_gate));
         let latency = |s: u32| candidates.state(s).latency_ns.to_bits();
-        let (_, rank, server) = eligible.map(|s| (latency(s), self.ranks[s as usize], s)).min()?;
+        let (_, rank, server) = eligible
+            .map(|s| (latency(s), self.ranks[s as usize], s))
+            .min()?;
         if self.config.ties == LatencyTies::Random {
             self.newest = self.newest.max(rank);
             self.ranks[server as usize] = self.newest + tie_step(stream);

@@ -44,10 +44,25 @@ pub struct Sent {
 
 impl Request {
     pub fn new(setup: &Setup, arrival: &Arrival) -> Self {
-        let Arrival { at_ns: arrived_ns, demand, key, session } = *arrival;
+        let Arrival {
+            at_ns: arrived_ns,
+            demand,
+            key,
+            session,
+        } = *arrival;
         let demand = setup.demand_of(demand, key, session, None);
-        let key = if setup.hashes_sessions { session.id() } else { key };
-        Self { arrived_ns, demand, key, session, ..Self::default() }
+        let key = if setup.hashes_sessions {
+            session.id()
+        } else {
+            key
+        };
+        Self {
+            arrived_ns,
+            demand,
+            key,
+            session,
+            ..Self::default()
+        }
     }
 
     fn newest_awaited(&self) -> Option<Sent> {
@@ -57,14 +72,19 @@ impl Request {
 
 impl Node<'_> {
     fn request(&mut self, name: u32) -> &mut Request {
-        self.requests.get_mut(&name).expect("the request is in flight")
+        self.requests
+            .get_mut(&name)
+            .expect("the request is in flight")
     }
 
     /// Sends the first attempt of a request.
     pub fn open(&mut self, request: Request, server: ServerId, events: &mut Events) {
         let name = self.attempts;
         if let Some(timeout_ns) = self.setup.workload.attempts.deadline_ns() {
-            let timeout = Event::RequestTimeout { node: self.id, request: name };
+            let timeout = Event::RequestTimeout {
+                node: self.id,
+                request: name,
+            };
             events.add(request.arrived_ns + timeout_ns, timeout);
         }
         self.requests.insert(name, request);
@@ -82,33 +102,80 @@ impl Node<'_> {
         self.index.on_send(server, &self.view.states[server], at_ns);
         self.rules.sent(server, at_ns, &mut self.view);
         let connection = Some(self.request(name).connection).filter(|_| !is_hedge);
-        let opens = self.rules.connect(setup, connection, server, at_ns, &mut self.meters);
+        let opens = self
+            .rules
+            .connect(setup, connection, server, at_ns, &mut self.meters);
         let session = self.request(name).session;
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
-            sessions.send(setup, &Visit { at_ns, session, server });
+            sessions.send(
+                setup,
+                &Visit {
+                    at_ns,
+                    session,
+                    server,
+                },
+            );
         }
         let request = self.request(name);
         let demand = setup.sent_demand((request.demand, None), request.sent.len(), server, opens);
-        request.sent.push(Sent { number, server, at_ns, is_hedge, is_awaited: true });
+        request.sent.push(Sent {
+            number,
+            server,
+            at_ns,
+            is_hedge,
+            is_awaited: true,
+        });
         let hedges = request.sent.iter().filter(|sent| sent.is_hedge).count();
-        let attempt = Attempt { node, request: name, number, demand, ..Attempt::default() };
+        let attempt = Attempt {
+            node,
+            request: name,
+            number,
+            demand,
+            ..Attempt::default()
+        };
         let delay_ns = setup.to_server_ns(node, server.0, &mut self.streams.network);
-        events.add_after(delay_ns, Event::Attempt { server: server.0, attempt });
+        events.add_after(
+            delay_ns,
+            Event::Attempt {
+                server: server.0,
+                attempt,
+            },
+        );
         if let Some(timeout_ns) = rules.attempt_timeout_ns {
-            events.add_after(timeout_ns, Event::AttemptTimeout { node, request: name, number });
+            events.add_after(
+                timeout_ns,
+                Event::AttemptTimeout {
+                    node,
+                    request: name,
+                    number,
+                },
+            );
         }
-        if setup.workload.attempts.hedge.as_ref().is_some_and(|hedge| hedges < hedge.max as usize)
+        if setup
+            .workload
+            .attempts
+            .hedge
+            .as_ref()
+            .is_some_and(|hedge| hedges < hedge.max as usize)
             && let Some(hedge_delay) = &mut self.hedge_delay
             && let Some(delay_ns) = hedge_delay.delay_ns(at_ns)
         {
-            events.add_after(delay_ns, Event::Hedge { node, request: name, number });
+            events.add_after(
+                delay_ns,
+                Event::Hedge {
+                    node,
+                    request: name,
+                    number,
+                },
+            );
         }
     }
 
     /// An attempt whose response is awaited.
     pub fn awaited(&self, name: u32, number: u32) -> Option<Sent> {
         let mut sent = self.requests.get(&name)?.sent.iter();
-        sent.find(|sent| sent.number == number && sent.is_awaited).copied()
+        sent.find(|sent| sent.number == number && sent.is_awaited)
+            .copied()
     }
 
     pub fn count_late_response(&mut self, status: Status, served_ns: Nanos) {
@@ -121,11 +188,16 @@ impl Node<'_> {
     /// Handles an awaited response.
     pub fn respond(&mut self, name: u32, sent: &Sent, status: Status, events: &mut Events) {
         let at_ns = events.now_ns;
-        self.rules.response(sent.at_ns, sent.server, at_ns, Some(status), &mut self.view);
+        self.rules
+            .response(sent.at_ns, sent.server, at_ns, Some(status), &mut self.view);
         self.release(name, sent, Some(status), at_ns);
         let session = self.request(name).session;
         if let (Some(sessions), Status::Ok | Status::Failed) = (&mut self.sessions, status) {
-            sessions.answered.push(Visit { at_ns, session, server: sent.server });
+            sessions.answered.push(Visit {
+                at_ns,
+                session,
+                server: sent.server,
+            });
         }
         let kind = match status {
             Status::Full => {
@@ -146,7 +218,13 @@ impl Node<'_> {
                 while let Some(other) = self.requests[&name].newest_awaited() {
                     self.rules.abandon(other.server, other.at_ns);
                     self.release(name, &other, None, at_ns);
-                    if self.setup.workload.attempts.hedge.as_ref().is_some_and(|hedge| hedge.cancel)
+                    if self
+                        .setup
+                        .workload
+                        .attempts
+                        .hedge
+                        .as_ref()
+                        .is_some_and(|hedge| hedge.cancel)
                     {
                         self.cancel(&other, events);
                     }
@@ -174,8 +252,11 @@ impl Node<'_> {
         }
         let backoff = rules.backoff.as_ref();
         let wait_ns = backoff.map_or(0, |b| b.wait_ns(retries, &mut self.streams.backoff));
-        let deadline_ns =
-            setup.workload.attempts.deadline_ns().map_or(Nanos::MAX, |ns| arrived_ns + ns);
+        let deadline_ns = setup
+            .workload
+            .attempts
+            .deadline_ns()
+            .map_or(Nanos::MAX, |ns| arrived_ns + ns);
         if wait_ns > 0 && at_ns.saturating_add(wait_ns) >= deadline_ns {
             return self.end(name, outcome, at_ns);
         }
@@ -187,10 +268,17 @@ impl Node<'_> {
         if wait_ns == 0 {
             self.retry(name, events);
         } else {
-            events.add_after(wait_ns, Event::Retry { node: self.id, request: name });
+            events.add_after(
+                wait_ns,
+                Event::Retry {
+                    node: self.id,
+                    request: name,
+                },
+            );
             if rules.avoid == Avoid::Others {
                 self.request(name).held_by = Some(sent.server);
-                self.index.on_report(sent.server, &self.view.hold(sent.server, true));
+                self.index
+                    .on_report(sent.server, &self.view.hold(sent.server, true));
             }
         }
     }
@@ -208,23 +296,31 @@ impl Node<'_> {
             return false;
         };
         let in_flight = (self.requests.len() + self.waiting.len()) as u64;
-        let others = self.requests.iter().filter(|(other, r)| **other != name && r.retries > 0);
+        let others = self
+            .requests
+            .iter()
+            .filter(|(other, r)| **other != name && r.retries > 0);
         others.count() as u64 >= (u64::from(share_ppm) * in_flight / 1_000_000).max(min.into())
     }
 
     /// A retry starts, unless the request has ended.
     pub fn retry(&mut self, name: u32, events: &mut Events) {
         self.end_hold(name);
-        let Some(request) = self.requests.get(&name) else { return };
+        let Some(request) = self.requests.get(&name) else {
+            return;
+        };
         let (key, session, at_ns) = (request.key, request.session, events.now_ns);
         let (kind, last) = request.last_failure.expect("a retry follows a failure");
         let connected = self.rules.connected(request.connection, at_ns);
         let server = match self.setup.workload.attempts.retries.avoid {
             _ if connected.is_some() => connected,
             Avoid::Nobody => self.choose(at_ns, key, session, None),
-            Avoid::Last => {
-                self.choose(at_ns, key, session, Some(last).filter(|_| self.setup.servers > 1))
-            }
+            Avoid::Last => self.choose(
+                at_ns,
+                key,
+                session,
+                Some(last).filter(|_| self.setup.servers > 1),
+            ),
             Avoid::Tried => self.choose_untried(name, at_ns),
             Avoid::Others => Some(last),
             Avoid::Redraw(draws) => {
@@ -238,7 +334,9 @@ impl Node<'_> {
                 chosen
             }
         };
-        let Some(server) = server else { return self.end(name, kind.outcome(), at_ns) };
+        let Some(server) = server else {
+            return self.end(name, kind.outcome(), at_ns);
+        };
         self.meters.retried += 1;
         self.meters.efforts.retried_for[kind as usize] += 1;
         self.dispatch(name, server, false, events);
@@ -246,8 +344,13 @@ impl Node<'_> {
 
     /// Hedges a request, if it still waits and the attempt that planned the hedge is its newest.
     pub fn hedge(&mut self, name: u32, number: u32, events: &mut Events) {
-        let Some(request) = self.requests.get(&name) else { return };
-        let is_newest = request.sent.last().is_some_and(|sent| sent.number == number);
+        let Some(request) = self.requests.get(&name) else {
+            return;
+        };
+        let is_newest = request
+            .sent
+            .last()
+            .is_some_and(|sent| sent.number == number);
         if !is_newest || request.newest_awaited().is_none() {
             return;
         }
@@ -308,9 +411,13 @@ impl Node<'_> {
         events: &mut Events,
     ) {
         let times_ns = [sent.at_ns, events.now_ns];
-        self.rules.give_up(sent.server, times_ns, is_blamed, &mut self.view);
+        self.rules
+            .give_up(sent.server, times_ns, is_blamed, &mut self.view);
         let connection = self.request(name).connection;
-        self.rules.connections.iter_mut().for_each(|all| all.give_up(connection, sent.at_ns));
+        self.rules
+            .connections
+            .iter_mut()
+            .for_each(|all| all.give_up(connection, sent.at_ns));
         self.release(name, sent, status, events.now_ns);
         if self.setup.workload.attempts.cancel_on_timeout {
             self.cancel(sent, events);
@@ -319,15 +426,30 @@ impl Node<'_> {
 
     fn cancel(&mut self, sent: &Sent, events: &mut Events) {
         self.meters.efforts.cancels += 1;
-        let Sent { server: ServerId(server), number, .. } = *sent;
-        let delay_ns = self.setup.to_server_ns(self.id, server, &mut self.streams.network);
-        events.add_after(delay_ns, Event::Cancel { server, node: self.id, number });
+        let Sent {
+            server: ServerId(server),
+            number,
+            ..
+        } = *sent;
+        let delay_ns = self
+            .setup
+            .to_server_ns(self.id, server, &mut self.streams.network);
+        events.add_after(
+            delay_ns,
+            Event::Cancel {
+                server,
+                node: self.id,
+                number,
+            },
+        );
     }
 
     /// An attempt is no longer awaited.
     fn release(&mut self, name: u32, sent: &Sent, status: Option<Status>, at_ns: Nanos) {
         let mut all = self.request(name).sent.iter_mut();
-        all.find(|own| own.number == sent.number).expect("it was sent").is_awaited = false;
+        all.find(|own| own.number == sent.number)
+            .expect("it was sent")
+            .is_awaited = false;
         if status.is_none_or(|status| matches!(status, Status::Ok | Status::TimedOut))
             && let Some(hedge_delay) = &mut self.hedge_delay
         {
@@ -335,7 +457,11 @@ impl Node<'_> {
         }
         let state = &mut self.view.states[sent.server];
         state.own -= 1;
-        let response = AttemptResult { at_ns, sent_ns: sent.at_ns, status };
+        let response = AttemptResult {
+            at_ns,
+            sent_ns: sent.at_ns,
+            status,
+        };
         self.index.on_response(sent.server, state, &response);
     }
 

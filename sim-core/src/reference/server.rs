@@ -154,7 +154,10 @@ impl<'a> Server<'a> {
             events.respond(attempt, Status::Full);
         } else {
             self.result.admitted += 1;
-            self.waiting.push_back(Attempt { admission: self.result.admitted, ..attempt });
+            self.waiting.push_back(Attempt {
+                admission: self.result.admitted,
+                ..attempt
+            });
             self.start_waiting(events);
         }
     }
@@ -186,13 +189,20 @@ impl<'a> Server<'a> {
     }
 
     fn answer_check(&self, check: Check, status: Status, events: &mut Events) {
-        let answer = Event::CheckAnswer { server: self.id.0, check, status };
+        let answer = Event::CheckAnswer {
+            server: self.id.0,
+            check,
+            status,
+        };
         events.add_after(check.response_delay_ns, answer);
     }
 
     /// Answers the checks that are ahead of all waiting attempts, if there is a free slot.
     fn answer_checks(&mut self, events: &mut Events) {
-        let first = self.waiting.front().map_or(u64::MAX, |attempt| attempt.admission);
+        let first = self
+            .waiting
+            .front()
+            .map_or(u64::MAX, |attempt| attempt.admission);
         if self.in_slots() < self.slots as usize {
             let checks = std::mem::take(&mut self.checks).into_iter();
             let (ahead, others) = checks.partition(|&(before, _)| before < first);
@@ -209,11 +219,24 @@ impl<'a> Server<'a> {
         while self.in_slots() < self.slots as usize
             && let Some(attempt) = self.waiting.pop_front()
         {
-            let Attempt { demand, admission, .. } = attempt;
-            self.active.push(Attempt { started_ns: events.now_ns, ..attempt });
+            let Attempt {
+                demand, admission, ..
+            } = attempt;
+            self.active.push(Attempt {
+                started_ns: events.now_ns,
+                ..attempt
+            });
             let demand_is_service = self.setup.demand_is_service;
-            let service_ns = self.group.service_ns(demand, demand_is_service, self.slowdown);
-            events.add_after(service_ns, Event::Completion { server: self.id.0, admission });
+            let service_ns = self
+                .group
+                .service_ns(demand, demand_is_service, self.slowdown);
+            events.add_after(
+                service_ns,
+                Event::Completion {
+                    server: self.id.0,
+                    admission,
+                },
+            );
             self.answer_checks(events);
         }
     }
@@ -228,12 +251,18 @@ impl<'a> Server<'a> {
         let served_ns = overlap_ns(self.setup, attempt.started_ns, at_ns);
         self.result.busy_ns += u128::from(served_ns);
         self.worked_ns += at_ns - attempt.started_ns;
-        Attempt { served_ns, ..attempt }
+        Attempt {
+            served_ns,
+            ..attempt
+        }
     }
 
     /// Completes an attempt, unless a crash or a cancellation has ended it before.
     pub fn complete(&mut self, admission: u64, events: &mut Events, meters: &mut Meters) {
-        let place = self.active.iter().position(|attempt| attempt.admission == admission);
+        let place = self
+            .active
+            .iter()
+            .position(|attempt| attempt.admission == admission);
         let Some(place) = place else { return };
         let at_ns = events.now_ns;
         let attempt = self.end_service(at_ns, place);
@@ -251,7 +280,11 @@ impl<'a> Server<'a> {
         meters: &mut Meters,
     ) {
         let at_ns = events.now_ns;
-        let Attempt { arrived_ns, started_ns, .. } = attempt;
+        let Attempt {
+            arrived_ns,
+            started_ns,
+            ..
+        } = attempt;
         self.result.completed += 1;
         self.latency.observe(at_ns, (at_ns - arrived_ns) as f32);
         meters.complete(self.setup, arrived_ns, started_ns, at_ns);
@@ -281,7 +314,10 @@ impl<'a> Server<'a> {
             Change::Slow(slowdown) => self.slowdown = Some(slowdown),
             Change::Heal => self.slowdown = None,
             Change::Recover => self.down = None,
-            Change::FailFast { share, passes_checks } => {
+            Change::FailFast {
+                share,
+                passes_checks,
+            } => {
                 (self.fail_share, self.passes_checks) = (share, passes_checks);
             }
             Change::Sound => self.fail_share = 0.0,
@@ -338,7 +374,9 @@ impl<'a> Server<'a> {
             waiting: self.waiting.len() as u32,
             capacity: self.slots,
             stage: self.stage,
-            latency_ns: self.latency.reported_ns(at_ns, self.setup.heartbeat.latency_decay_ns),
+            latency_ns: self
+                .latency
+                .reported_ns(at_ns, self.setup.heartbeat.latency_decay_ns),
             up: self.down.is_none() && !self.is_absent,
         }
     }
@@ -364,21 +402,34 @@ impl<'a> Server<'a> {
             if let Some(misreport) = &mut misreport {
                 report = misreport.distort(report);
             }
-            heartbeats::send(setup, self.id, quantum, stream, misreport, |node, arrival| {
-                reports.entry((arrival, node)).or_default().push(report);
-            });
+            heartbeats::send(
+                setup,
+                self.id,
+                quantum,
+                stream,
+                misreport,
+                |node, arrival| {
+                    reports.entry((arrival, node)).or_default().push(report);
+                },
+            );
         }
         let next_ns = heartbeats::next_due_ns(setup, due_ns, stream);
         self.heartbeat_due = (next_ns, heartbeats::quantum_after(setup, next_ns, quantum));
     }
 
     pub fn result(&self, end_ns: Nanos) -> ServerResult {
-        let served_ns = self.active.iter().map(|a| overlap_ns(self.setup, a.started_ns, end_ns));
+        let served_ns = self
+            .active
+            .iter()
+            .map(|a| overlap_ns(self.setup, a.started_ns, end_ns));
         ServerResult {
             active: self.in_slots() as u64,
             waiting: self.waiting.len() as u64,
             busy_ns: self.result.busy_ns
-                + served_ns.chain(self.waited_ns(end_ns)).map(u128::from).sum::<u128>(),
+                + served_ns
+                    .chain(self.waited_ns(end_ns))
+                    .map(u128::from)
+                    .sum::<u128>(),
             ..self.result.clone()
         }
     }

@@ -128,13 +128,21 @@ pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
         let needs = PolicyConfig::named(name).expect("a policy").needs();
         !needs.messages() && !needs.counters && !needs.keys
     };
-    let defaults: Vec<&str> = POLICIES.iter().map(|&(name, _)| name).filter(is_plain).collect();
+    let defaults: Vec<&str> = POLICIES
+        .iter()
+        .map(|&(name, _)| name)
+        .filter(is_plain)
+        .collect();
     let policy = match seed % 4 {
         0 => pick(&defaults),
         2 => pick(POLICIES_CHANGED),
         _ => pick(&["two_choices", "lowest_latency"]),
     };
-    let policy = if policy.contains('=') { policy } else { format!("{policy} = {{}}") };
+    let policy = if policy.contains('=') {
+        policy
+    } else {
+        format!("{policy} = {{}}")
+    };
     let mut group = |name| {
         let (count, capacity) = (pick(&["1", "3", "10"]), pick(&["1", "4", "13"]));
         let (backlog, speed) = (pick(&["0", "2", "'unbounded'"]), pick(&["1", "0.5"]));
@@ -182,15 +190,27 @@ pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
 
 /// Bursts on multiples of the tick; every tenth request is off them.
 pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
-    let Arrivals::Trace(config) = &scenario.workload.arrivals else { return Vec::new() };
+    let Arrivals::Trace(config) = &scenario.workload.arrivals else {
+        return Vec::new();
+    };
     let mut burst_ns = 0;
     let mut record = |_| {
         if rng.random_bool(0.2) {
             burst_ns += 500_000 * rng.random_range(1..5);
         }
-        let off_ns = if rng.random_bool(0.1) { rng.random_range(0..500_000) } else { 0 };
-        let service_ns = config.states_service().then(|| 500_000 * rng.random_range(1..12));
-        TraceRecord { at_ns: burst_ns + off_ns, service_ns, ..TraceRecord::default() }
+        let off_ns = if rng.random_bool(0.1) {
+            rng.random_range(0..500_000)
+        } else {
+            0
+        };
+        let service_ns = config
+            .states_service()
+            .then(|| 500_000 * rng.random_range(1..12));
+        TraceRecord {
+            at_ns: burst_ns + off_ns,
+            service_ns,
+            ..TraceRecord::default()
+        }
     };
     let mut trace: Vec<TraceRecord> = (0..700).map(&mut record).collect();
     trace.sort_by_key(|record| record.at_ns);
@@ -201,9 +221,19 @@ pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
 pub fn options(way: u64) -> Options {
     match way {
         0 => Options::default(),
-        1 => Options { threads: 3, always_parallel: true, ..Options::default() },
-        2 => Options { events: true, ..Options::default() },
-        _ => Options { always_parallel: true, ..Options::default() },
+        1 => Options {
+            threads: 3,
+            always_parallel: true,
+            ..Options::default()
+        },
+        2 => Options {
+            events: true,
+            ..Options::default()
+        },
+        _ => Options {
+            always_parallel: true,
+            ..Options::default()
+        },
     }
 }
 
@@ -215,7 +245,9 @@ pub fn first_difference(expected: &RunResult, found: &RunResult) -> String {
         let line = expected.trim_start();
         let depth = (expected.len() - line.len()) / 4;
         let is_end = line.starts_with(['}', ']', ')']);
-        let number = path.get(depth).map_or(0, |before| before.1 + u32::from(!is_end));
+        let number = path
+            .get(depth)
+            .map_or(0, |before| before.1 + u32::from(!is_end));
         path.truncate(depth);
         if expected != found {
             return format!("{path:?} {}, expected {line}", found.trim_start());
@@ -285,7 +317,10 @@ pub(super) fn agreed(seed: u64, text: &str, scenario: &Scenario, rng: &mut Strea
     for way in [0, 1 + seed % 3] {
         let records: Vec<_> = trace.iter().copied().map(Ok).collect();
         let recorded = Box::new(Recorded(records.into_iter()));
-        let options = Options { trace: Some(recorded), ..options(way) };
+        let options = Options {
+            trace: Some(recorded),
+            ..options(way)
+        };
         let found = simulate(scenario, 0, 0, options, &|_| ()).expect("the trace is readable");
         assert!(
             found == expected,
@@ -302,7 +337,13 @@ fn compare(seed: u64) -> (String, Vec<bool>) {
     let (text, scenario) = random_scenario(seed, &mut rng);
     let expected = agreed(seed, &text, &scenario, &mut rng);
     let setup = Setup::new(&scenario, 0, 0);
-    (text, OCCURRENCES.iter().map(|(.., shows)| shows(&setup, &expected)).collect())
+    (
+        text,
+        OCCURRENCES
+            .iter()
+            .map(|(.., shows)| shows(&setup, &expected))
+            .collect(),
+    )
 }
 
 #[test]
@@ -316,11 +357,19 @@ fn random_scenarios_agree_with_the_reference() {
         (0..300 * times as u64).into_par_iter().map(compare).unzip();
     for (kind, (name, least, _)) in OCCURRENCES.iter().enumerate() {
         let count = found.iter().filter(|kinds| kinds[kind]).count();
-        assert!(count >= least * times, "{name}: in {count} of {} scenarios", found.len());
+        assert!(
+            count >= least * times,
+            "{name}: in {count} of {} scenarios",
+            found.len()
+        );
     }
     let is_taken = |line: &&&str| texts.iter().any(|text| text.contains(**line));
-    let untaken: Vec<&&str> =
-        LINES.iter().copied().flatten().filter(|line| !is_taken(line)).collect();
+    let untaken: Vec<&&str> = LINES
+        .iter()
+        .copied()
+        .flatten()
+        .filter(|line| !is_taken(line))
+        .collect();
     assert!(untaken.is_empty(), "in no scenario: {untaken:#?}");
     check_keys(&texts);
 }

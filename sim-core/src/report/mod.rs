@@ -1,13 +1,13 @@
 //! Metrics of a run, the steady-state check, the length of the warm-up, the memory estimate.
 
-pub mod warmup; // how much of the beginning to leave out
 pub mod columns; // what is reported of a run, and how each figure is called
 pub mod memory;
 pub mod results; // all that a command has simulated
 pub mod stability; // whether the figures describe a steady state
 pub mod status; // the same in words, with causes
-pub mod worst; // when a run went worst
-pub mod trouble; // how long an accident does harm
+pub mod trouble;
+pub mod warmup; // how much of the beginning to leave out
+pub mod worst; // when a run went worst // how long an accident does harm
 
 pub use columns::{METRICS, Metric, metric};
 pub use results::{Inputs, Point, Results, needs_steady_state};

@@ -98,9 +98,15 @@ impl Figures {
         let behind = result.behind.iter().enumerate();
         let behind = behind.map(|(place, own)| Self::of(&scenario.to_run(place), own));
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
-            let KindResult { measured, latency, latency_sum_ns, first_token } =
-                result.kinds.get(kind).cloned().unwrap_or_default();
-            let unfinished_ns = result.unfinished_ns.filter(|_| measured.of(Outcome::InFlight) > 0);
+            let KindResult {
+                measured,
+                latency,
+                latency_sum_ns,
+                first_token,
+            } = result.kinds.get(kind).cloned().unwrap_or_default();
+            let unfinished_ns = result
+                .unfinished_ns
+                .filter(|_| measured.of(Outcome::InFlight) > 0);
             let own = RunResult {
                 measured,
                 latency,
@@ -108,13 +114,22 @@ impl Figures {
                 unfinished_ns,
                 first_token,
                 // Goals are for the usual requests.
-                late: if kind == scenario.requests.len() { result.late } else { 0 },
+                late: if kind == scenario.requests.len() {
+                    result.late
+                } else {
+                    0
+                },
                 ..RunResult::default()
             };
-            let mut metrics: Vec<_> =
-                METRICS[..of_kinds()].iter().map(|metric| value(metric, &own)).collect();
+            let mut metrics: Vec<_> = METRICS[..of_kinds()]
+                .iter()
+                .map(|metric| value(metric, &own))
+                .collect();
             metrics.resize(METRICS.len(), None);
-            Self { metrics, ..Self::default() }
+            Self {
+                metrics,
+                ..Self::default()
+            }
         });
         Self {
             metrics,
@@ -140,8 +155,12 @@ impl Figures {
     fn is_lower_bound(&self, name: &str, value: f64) -> bool {
         static PLACES: LazyLock<[Option<usize>; 3]> = LazyLock::new(|| UNFINISHED.map(place));
         let [waited_ms, unfinished, arrived] = PLACES.map(|place| self.metrics[place?]);
-        let Some(waited_ms) = waited_ms else { return false };
-        let share = unfinished.zip(arrived).map_or(0.0, |(unfinished, all)| unfinished / all);
+        let Some(waited_ms) = waited_ms else {
+            return false;
+        };
+        let share = unfinished
+            .zip(arrived)
+            .map_or(0.0, |(unfinished, all)| unfinished / all);
         match name {
             "latency_ms_mean" => share * waited_ms > UNSEEN_MOST * value,
             _ => {
@@ -173,12 +192,20 @@ impl Place {
     /// That of `utilisation`, of `database.utilisation`, or of `export.success_rate`.
     pub fn of(scenario: &Scenario, name: &str) -> Option<Self> {
         let Some((whose, metric)) = name.rsplit_once('.') else {
-            return Some(Self { fleet: None, metric: place(name)? });
+            return Some(Self {
+                fleet: None,
+                metric: place(name)?,
+            });
         };
         let metric = place(metric)?;
         let kind = scenario.kind_names().position(|kind| kind == whose);
-        let kind = kind.filter(|_| metric < of_kinds()).map(|kind| scenario.behind.len() + kind);
-        Some(Self { fleet: Some(scenario.place_of(whose).or(kind)?), metric })
+        let kind = kind
+            .filter(|_| metric < of_kinds())
+            .map(|kind| scenario.behind.len() + kind);
+        Some(Self {
+            fleet: Some(scenario.place_of(whose).or(kind)?),
+            metric,
+        })
     }
 }
 
@@ -186,15 +213,29 @@ impl Point {
     /// A policy of a scenario, without runs.
     pub fn new(scenario: Arc<Scenario>, index: usize, policy: String) -> Self {
         let (values, runs) = (Vec::new(), Vec::new());
-        Self { scenario, index, policy, values, is_settled: None, baseline: None, runs }
+        Self {
+            scenario,
+            index,
+            policy,
+            values,
+            is_settled: None,
+            baseline: None,
+            runs,
+        }
     }
 
     /// The fleets behind under this policy, in the order of the scenario.
     pub fn behind(&self) -> Vec<Self> {
         let run = |run: &Run, place: usize| Run {
             replication: run.replication,
-            outcome: run.outcome.clone().map(|mut own| own.behind.swap_remove(place)),
-            details: run.details.as_ref().map(|run| Arc::clone(&run.behind[place])),
+            outcome: run
+                .outcome
+                .clone()
+                .map(|mut own| own.behind.swap_remove(place)),
+            details: run
+                .details
+                .as_ref()
+                .map(|run| Arc::clone(&run.behind[place])),
         };
         let point = |place: usize| Self {
             scenario: Arc::new(Scenario {
@@ -225,14 +266,20 @@ impl Point {
 
     /// The mean of a metric in the fleet in front, and in each of those behind.
     pub fn by_fleet(&self, metric: &str) -> Vec<Option<f64>> {
-        let behind = self.scenario.behind.iter().map(|own| format!("{}.{metric}", own.name));
+        let behind = self
+            .scenario
+            .behind
+            .iter()
+            .map(|own| format!("{}.{metric}", own.name));
         let names = std::iter::once(metric.to_owned()).chain(behind);
         names.map(|name| self.mean(&name)).collect()
     }
 
     /// The values of a metric, by replication.
     pub fn values_of(&self, metric: &str) -> Vec<(u32, f64)> {
-        let Some(place) = Place::of(&self.scenario, metric) else { return Vec::new() };
+        let Some(place) = Place::of(&self.scenario, metric) else {
+            return Vec::new();
+        };
         let value =
             |run: &Run| Some((run.replication, run.outcome.as_ref().ok()?.value_at(place)?));
         self.runs.iter().filter_map(value).collect()
@@ -241,12 +288,17 @@ impl Point {
     /// The mean of a metric with its 95 % interval; `None` if no run has a value.
     pub fn estimate(&self, metric: &str) -> Option<Interval> {
         let Place { fleet, metric } = Place::of(&self.scenario, metric)?;
-        let (name, figures) = (METRICS[metric].name, || self.figures().map(|f| f.of_fleet(fleet)));
+        let (name, figures) = (METRICS[metric].name, || {
+            self.figures().map(|f| f.of_fleet(fleet))
+        });
         let is_lower_bound = figures().any(|figures| {
             figures.metrics[metric].is_some_and(|value| figures.is_lower_bound(name, value))
         });
         let interval = mean(figures().map(|figures| figures.metrics[metric]))?;
-        Some(Interval { is_lower_bound, ..interval })
+        Some(Interval {
+            is_lower_bound,
+            ..interval
+        })
     }
 
     pub fn mean(&self, metric: &str) -> Option<f64> {
@@ -272,7 +324,8 @@ impl Point {
 
     /// The same in a word; empty if every run failed.
     pub fn verdict_word(&self) -> String {
-        self.verdict().map_or_else(String::new, |verdict| verdict.to_string())
+        self.verdict()
+            .map_or_else(String::new, |verdict| verdict.to_string())
     }
 
     pub fn is_steady(&self) -> bool {
@@ -305,10 +358,19 @@ impl Results {
     /// The same for each fleet behind, with its name.
     pub fn behind(&self) -> Vec<(String, Self)> {
         let all: Vec<Vec<Point>> = self.points.iter().map(Point::behind).collect();
-        let fleets = self.points.first().map_or(&[][..], |point| &point.scenario.behind);
+        let fleets = self
+            .points
+            .first()
+            .map_or(&[][..], |point| &point.scenario.behind);
         let results = |(place, fleet): (usize, &FleetBehind)| {
             let points = all.iter().map(|behind| behind[place].clone()).collect();
-            (fleet.name.clone(), Self { points, ..self.clone() })
+            (
+                fleet.name.clone(),
+                Self {
+                    points,
+                    ..self.clone()
+                },
+            )
         };
         fleets.iter().enumerate().map(results).collect()
     }
@@ -316,17 +378,26 @@ impl Results {
     /// The metrics that tables have: all, or those that are named, those of fleets behind last.
     pub fn reported(&self) -> Vec<&'static Metric> {
         let named = |metric: &&Metric| self.metrics.iter().any(|other| other.name == metric.name);
-        let own = METRICS.iter().filter(|metric| self.metrics.is_empty() || named(metric));
+        let own = METRICS
+            .iter()
+            .filter(|metric| self.metrics.is_empty() || named(metric));
         let first = self.points.first().filter(|_| self.metrics.is_empty());
-        let kinds = first.into_iter().flat_map(|first| first.scenario.kind_names());
+        let kinds = first
+            .into_iter()
+            .flat_map(|first| first.scenario.kind_names());
         let of_kinds = kinds.flat_map(|kind| {
             METRICS[..of_kinds()]
                 .iter()
                 .filter_map(move |own| metric(&format!("{kind}.{}", own.name)))
         });
-        own.chain(self.metrics.iter().copied().filter(|m| place(m.name).is_none()))
-            .chain(of_kinds)
-            .collect()
+        own.chain(
+            self.metrics
+                .iter()
+                .copied()
+                .filter(|m| place(m.name).is_none()),
+        )
+        .chain(of_kinds)
+        .collect()
     }
 
     /// The runs of all points, those that several share counted for each.
@@ -346,7 +417,11 @@ impl Results {
 
     /// Most runs of a point.
     pub fn replications(&self) -> usize {
-        self.points.iter().map(|point| point.runs.len()).max().unwrap_or(0)
+        self.points
+            .iter()
+            .map(|point| point.runs.len())
+            .max()
+            .unwrap_or(0)
     }
 
     /// The scenario, unless there are several.
@@ -358,7 +433,9 @@ impl Results {
 
 /// Whether a metric depends on the length of the run unless there is a steady state.
 pub fn needs_steady_state(metric: &str) -> bool {
-    ["latency_ms", "wait_ms"].iter().any(|part| metric.contains(part))
+    ["latency_ms", "wait_ms"]
+        .iter()
+        .any(|part| metric.contains(part))
 }
 
 #[cfg(test)]
@@ -376,20 +453,38 @@ mod tests {
             ("latency_ms_mean", Some(4_000.0), 1.0, false),
             ("latency_ms_mean", Some(4_000.0), 2.0, true),
         ] {
-            let mut second = vec![(name, 5_000.0), ("in_flight", unfinished), ("arrived", 100.0)];
+            let mut second = vec![
+                (name, 5_000.0),
+                ("in_flight", unfinished),
+                ("arrived", 100.0),
+            ];
             second.extend(waited_ms.map(|waited| ("unfinished_ms_min", waited)));
             let first = [(name, 300.0), ("in_flight", 0.0), ("arrived", 100.0)];
             let run = |given: &[(&str, f64)]| {
                 let value =
                     |metric: &Metric| Some(given.iter().find(|one| one.0 == metric.name)?.1);
-                let figures =
-                    Figures { metrics: METRICS.iter().map(value).collect(), ..Figures::default() };
-                Run { replication: 0, outcome: Ok(figures), details: None }
+                let figures = Figures {
+                    metrics: METRICS.iter().map(value).collect(),
+                    ..Figures::default()
+                };
+                Run {
+                    replication: 0,
+                    outcome: Ok(figures),
+                    details: None,
+                }
             };
             let point = Point::new(Arc::new(crate::tests::fleet("")), 0, String::new());
-            let found = Point { runs: vec![run(&first), run(&second)], ..point }.estimate(name);
+            let found = Point {
+                runs: vec![run(&first), run(&second)],
+                ..point
+            }
+            .estimate(name);
             let found = found.expect("two values");
-            assert_eq!((found.mean, found.is_lower_bound), (2_650.0, expected), "{name}");
+            assert_eq!(
+                (found.mean, found.is_lower_bound),
+                (2_650.0, expected),
+                "{name}"
+            );
         }
     }
 }

@@ -124,11 +124,19 @@ impl Growth {
 pub fn judge(replications: &[&Figures]) -> Verdict {
     // NaN without values: neither above nor below a limit.
     let mean = |metric: &str| {
-        let values: Vec<f64> = replications.iter().filter_map(|run| run.value(metric)).collect();
+        let values: Vec<f64> = replications
+            .iter()
+            .filter_map(|run| run.value(metric))
+            .collect();
         values.iter().sum::<f64>() / values.len() as f64
     };
     let (load, utilisation) = (mean("offered_load"), mean("utilisation"));
-    let sum = |metric: &str| replications.iter().filter_map(|run| run.value(metric)).sum::<f64>();
+    let sum = |metric: &str| {
+        replications
+            .iter()
+            .filter_map(|run| run.value(metric))
+            .sum::<f64>()
+    };
     let (arrived, ok) = (sum("arrived"), sum("ok"));
     if (load >= 1.0 || utilisation > BUSY) && ok / arrived < SUCCESS_LEAST {
         Verdict::Overloaded
@@ -156,9 +164,14 @@ fn has_piled_up(replications: &[&Figures], is_overfull: bool) -> bool {
     let sum = |get: fn(&Growth) -> u64| growths().map(get).sum::<u64>() as f64;
     let by_chance = GROWTH_SHARE * sum(|growth| growth.arrived);
     tenth > 0.0
-        && (grew(|growth| growth.present, if is_overfull { 0.0 } else { by_chance })
-            || grew(|growth| growth.waiting, by_chance)
-            || grew(|growth| growth.longest, GROWTH_ROOTS * sum(|growth| growth.received).sqrt()))
+        && (grew(
+            |growth| growth.present,
+            if is_overfull { 0.0 } else { by_chance },
+        ) || grew(|growth| growth.waiting, by_chance)
+            || grew(
+                |growth| growth.longest,
+                GROWTH_ROOTS * sum(|growth| growth.received).sqrt(),
+            ))
 }
 
 #[cfg(test)]
@@ -167,8 +180,10 @@ mod tests {
     use crate::report::stability::*;
 
     fn judge(scenario: &Scenario, results: &[RunResult]) -> Verdict {
-        let figures: Vec<Figures> =
-            results.iter().map(|result| Figures::of(scenario, result)).collect();
+        let figures: Vec<Figures> = results
+            .iter()
+            .map(|result| Figures::of(scenario, result))
+            .collect();
         super::judge(&figures.iter().collect::<Vec<_>>())
     }
 
@@ -194,8 +209,10 @@ mod tests {
     #[test]
     fn one_queue_that_grows_is_no_steady_state() {
         type Queue = fn(u64) -> u64;
-        let queues: [(Queue, Verdict); 2] =
-            [(|i| 2 * i, Verdict::Backlogged), (|i| 200 * (i % 2), Verdict::Stable)];
+        let queues: [(Queue, Verdict); 2] = [
+            (|i| 2 * i, Verdict::Backlogged),
+            (|i| 200 * (i % 2), Verdict::Stable),
+        ];
         let waits = |bin: &mut Bin, queue| (bin.waiting, bin.waiting_max) = (queue, queue);
         for (queue, expected) in queues {
             let (scenario, mut result) = (fixture::scenario(), fixture::result());
@@ -211,7 +228,10 @@ mod tests {
             }
             assert_eq!(judge(&scenario, &[result.clone()]), expected);
             // Far more are in service than wait.
-            result.series.iter_mut().for_each(|bin| bin.active = 100_000);
+            result
+                .series
+                .iter_mut()
+                .for_each(|bin| bin.active = 100_000);
             assert_eq!(judge(&scenario, &[result]), expected);
         }
     }
@@ -234,7 +254,11 @@ mod tests {
             // Exactly 99 % answered is enough.
             ((50, 50), 1.2, 100, Verdict::Failing),
         ] {
-            assert_eq!(verdict(waiting, load, lost), expected, "{waiting:?} {load} {lost}");
+            assert_eq!(
+                verdict(waiting, load, lost),
+                expected,
+                "{waiting:?} {load} {lost}"
+            );
         }
         let (scenario, mut result) = (fixture::scenario(), fixture::result());
         result.series.truncate(1);

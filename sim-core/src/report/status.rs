@@ -71,7 +71,14 @@ impl Cause {
 
     /// Whether requests wait or fail for want of room, not because something is broken.
     fn is_of_load(self) -> bool {
-        ![Self::DOWN, Self::DIED, Self::NODES_DIED, Self::ERRORS, Self::WAVES].contains(&self)
+        ![
+            Self::DOWN,
+            Self::DIED,
+            Self::NODES_DIED,
+            Self::ERRORS,
+            Self::WAVES,
+        ]
+        .contains(&self)
     }
 
     /// Of the failed requests with the most frequent outcome.
@@ -86,7 +93,9 @@ impl Cause {
             ("in_flight", Outcome::InFlight, Self::UNFINISHED),
         ];
         let count = |(name, outcome, _): &(&str, Outcome, Self)| count(name, *outcome);
-        let most = causes.into_iter().max_by(|a, b| count(a).total_cmp(&count(b)));
+        let most = causes
+            .into_iter()
+            .max_by(|a, b| count(a).total_cmp(&count(b)));
         most.expect("some causes").2
     }
 }
@@ -135,7 +144,11 @@ fn cause(
         // The requests alone would fit.
         Verdict::Overloaded if load < BUSY && load * count("amplification") > BUSY => {
             let by_retries = count("retried_total") > count("hedged_total");
-            if by_retries { Cause::RETRY_STORM } else { Cause::HEDGING }
+            if by_retries {
+                Cause::RETRY_STORM
+            } else {
+                Cause::HEDGING
+            }
         }
         // Those that are left could do it, if requests came there.
         Verdict::Overloaded if load < 1.0 || count("ok") == 0.0 => match of_failures() {
@@ -219,11 +232,20 @@ impl Point {
         // Who never follows prompts reads no more of them again because a server is slow.
         let is_slow = |fault: &Fault| matches!(fault.kind, FaultKind::Slow { .. });
         let is_other = scenario.faults.iter().any(is_slow) && !self.config().needs().prompts;
-        let forgetful = self.read_again().filter(|_| !is_other).map(|_| Cause::FORGETFUL);
+        let forgetful = self
+            .read_again()
+            .filter(|_| !is_other)
+            .map(|_| Cause::FORGETFUL);
         let window = scenario.window();
         let window_s = seconds(window.end - window.start);
         let has_enough = scenario.arrivals_per_s() < scenario.capacity_per_s();
-        let knowledge = Knowledge { has_reports, may_herd, forgetful, has_enough, window_s };
+        let knowledge = Knowledge {
+            has_reports,
+            may_herd,
+            forgetful,
+            has_enough,
+            window_s,
+        };
         let cause = cause(self.verdict()?, knowledge, |name| self.mean(name));
         cause.map(|cause| cause.under(scenario))
     }
@@ -233,8 +255,9 @@ impl Point {
         let scenario = &self.scenario;
         let again = scenario.findable_share()? - self.mean("hit_share")?;
         let longer_ns = again * scenario.reading_ns();
-        let latency_ms =
-            self.mean("first_token_ms_p50").or_else(|| self.mean("latency_ms_mean"))?;
+        let latency_ms = self
+            .mean("first_token_ms_p50")
+            .or_else(|| self.mean("latency_ms_mean"))?;
         let busy = longer_ns / 1e9 * scenario.arrivals_per_s() / scenario.readers();
         let is_much = longer_ns / 1e6 > MUCH * latency_ms || busy > MUCH;
         (again > FORGOTTEN_LEAST && is_much).then_some(again)
@@ -269,8 +292,15 @@ impl Point {
 
     /// Share of the usual requests that get no answer that keeps `workload.goals`; `None` without any.
     pub fn late_share(&self) -> Option<f64> {
-        let window = self.scenario.workload.goals.map(|_| self.scenario.window())?;
-        let mean = |name: &str| self.mean(&format!("{USUAL}.{name}")).or_else(|| self.mean(name));
+        let window = self
+            .scenario
+            .workload
+            .goals
+            .map(|_| self.scenario.window())?;
+        let mean = |name: &str| {
+            self.mean(&format!("{USUAL}.{name}"))
+                .or_else(|| self.mean(name))
+        };
         let in_time = mean("goodput_per_s")? * seconds(window.end - window.start);
         Some((1.0 - in_time / mean("arrived")?).max(0.0))
     }
@@ -279,7 +309,9 @@ impl Point {
     fn tight_limit(&self) -> Option<u32> {
         let Scenario { servers, nodes, .. } = &*self.scenario;
         let is_tight = |group: &&ServerGroup| {
-            group.limit.is_some_and(|limit| limit.saturating_mul(nodes.count) < group.capacity)
+            group
+                .limit
+                .is_some_and(|limit| limit.saturating_mul(nodes.count) < group.capacity)
         };
         servers.iter().find(is_tight)?.limit
     }
@@ -287,8 +319,9 @@ impl Point {
     /// Why there are too few servers although nothing is broken, if an autoscaler decides that.
     fn of_autoscaler(&self) -> Option<String> {
         let scenario = &self.scenario;
-        let most =
-            self.mean("servers_max").filter(|_| scenario.is_scaled() && scenario.is_calm())?;
+        let most = self
+            .mean("servers_max")
+            .filter(|_| scenario.is_scaled() && scenario.is_calm())?;
         let why = if most < f64::from(scenario.server_count()) {
             "grows too slowly: larger steps help (`behavior.scaleUp`), a lower target, or a higher minimum"
         } else {
@@ -314,9 +347,11 @@ impl Point {
             && count("utilisation") < BUSY
             && self.tight_limit().is_none()
         {
-            let others = health.max_pending.map_or("others wait".to_owned(), |pending| {
-                format!("{pending} requests wait, and others get errors")
-            });
+            let others = health
+                .max_pending
+                .map_or("others wait".to_owned(), |pending| {
+                    format!("{pending} requests wait, and others get errors")
+                });
             return Some(format!(
                 "all {most} connections of a load balancer are in use while servers have room; {others}: a higher \
                  `max_connections` helps, or a shorter timeout if servers hang"
@@ -335,16 +370,24 @@ impl Point {
     pub fn broken(&self) -> Option<usize> {
         let answered = self.by_fleet("success_rate");
         let most = 1.0 - PASSED_ON * (1.0 - answered[0].filter(|mean| *mean < SOUND)?);
-        answered.iter().rposition(|mean| mean.is_some_and(|mean| mean < most))
+        answered
+            .iter()
+            .rposition(|mean| mean.is_some_and(|mean| mean < most))
     }
 
     /// The verdict in words. Empty if every run failed.
     pub fn status(&self) -> String {
-        let Some(verdict) = self.verdict() else { return String::new() };
+        let Some(verdict) = self.verdict() else {
+            return String::new();
+        };
         let words = |cause| words(verdict, cause, |name| self.mean(name));
         match self.broken().and_then(|number| number.checked_sub(1)) {
             Some(behind) if verdict != Verdict::Stable => {
-                format!("{}, because of `{}`", words(None), self.scenario.behind[behind].name)
+                format!(
+                    "{}, because of `{}`",
+                    words(None),
+                    self.scenario.behind[behind].name
+                )
             }
             _ => words(self.cause()),
         }
@@ -357,7 +400,10 @@ impl Point {
             |counts: &Counts| Cause::of_failures(|_, outcome| counts.of(outcome) as f64);
         // The whole run tells more of these.
         let is_clear = |cause: &Cause| {
-            !matches!(*cause, Cause::FULL_SERVERS | Cause::TIMED_OUT | Cause::NO_SERVER)
+            !matches!(
+                *cause,
+                Cause::FULL_SERVERS | Cause::TIMED_OUT | Cause::NO_SERVER
+            )
         };
         let whole = self.cause()?;
         let of_worst = failures.map(of_failures).filter(is_clear);
@@ -370,8 +416,18 @@ impl Point {
                 | PolicyConfig::LeastTime(_)
         );
         let scenario = &self.scenario;
-        let Balancer { health, attempts, has_reports, .. } = scenario.balancer(self.index);
-        let HealthConfig { health_checks, discovery, outlier_ejection, .. } = &health;
+        let Balancer {
+            health,
+            attempts,
+            has_reports,
+            ..
+        } = scenario.balancer(self.index);
+        let HealthConfig {
+            health_checks,
+            discovery,
+            outlier_ejection,
+            ..
+        } = &health;
         let is_blind = !has_reports
             && health_checks.is_none()
             && outlier_ejection.is_none()
@@ -464,11 +520,19 @@ mod tests {
 
     /// `words` of 1 000 requests with these metrics.
     fn told(verdict: Verdict, may_herd: bool, metrics: &[(&str, f64)]) -> String {
-        let always = [("arrived", 1000.0), ("service_ms_mean", 10.0), ("ok", 900.0)];
+        let always = [
+            ("arrived", 1000.0),
+            ("service_ms_mean", 10.0),
+            ("ok", 900.0),
+        ];
         let metrics = metrics.iter().chain(&always);
         let mean = |name: &str| Some(metrics.clone().find(|(n, _)| *n == name)?.1);
-        let knowledge =
-            Knowledge { has_reports: true, may_herd, window_s: 100.0, ..Knowledge::default() };
+        let knowledge = Knowledge {
+            has_reports: true,
+            may_herd,
+            window_s: 100.0,
+            ..Knowledge::default()
+        };
         words(verdict, cause(verdict, knowledge, mean), mean)
     }
 
@@ -478,7 +542,14 @@ mod tests {
             (1.01, [30.0, 60.0], 0.0, 0.0, true, "all seem full"),
             (1.01, [60.0, 30.0], 20.0, 0.0, true, "herding"),
             (1.01, [60.0, 30.0], 20.0, 0.0, false, "full servers"),
-            (1.01, [60.0, 30.0], 20.0, 30.0, true, "too few servers at times"),
+            (
+                1.01,
+                [60.0, 30.0],
+                20.0,
+                30.0,
+                true,
+                "too few servers at times",
+            ),
             (1.01, [60.0, 30.0], 5.0, 0.0, true, "short server queues"),
             (1.6, [60.0, 30.0], 20.0, 0.0, true, "uneven load"),
         ] {
@@ -512,7 +583,11 @@ mod tests {
             ("false_failure_share", 0.1, "healthy servers seem failed"),
         ] {
             let found = rejected(Verdict::Refusing, &[(metric, value)]);
-            assert_eq!(found, format!("refuses 10.0 %: {expected}"), "{metric} {value}");
+            assert_eq!(
+                found,
+                format!("refuses 10.0 %: {expected}"),
+                "{metric} {value}"
+            );
         }
         let found = rejected(Verdict::Failing, &[("false_failure_share", 0.1)]);
         assert_eq!(found, "fails 10.0 %: healthy servers seem failed");
@@ -545,6 +620,9 @@ mod tests {
             ];
             assert_eq!(told(Verdict::Overloaded, false, &metrics), expected);
         }
-        assert_eq!(told(Verdict::Backlogged, false, &[("success_rate", 0.5)]), "backlogged");
+        assert_eq!(
+            told(Verdict::Backlogged, false, &[("success_rate", 0.5)]),
+            "backlogged"
+        );
     }
 }

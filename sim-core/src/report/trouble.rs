@@ -19,7 +19,10 @@ pub struct Limits {
 /// From the beginning of the measured part to the end of its last bad second [ns], in all replications together; 0 without any. With
 /// few requests, parts are longer than a second.
 pub fn trouble_ns(scenario: &Scenario, replications: &[&RunResult], limits: Limits) -> Nanos {
-    let runs: Vec<&[Bin]> = replications.iter().map(|run| window_bins(scenario, run)).collect();
+    let runs: Vec<&[Bin]> = replications
+        .iter()
+        .map(|run| window_bins(scenario, run))
+        .collect();
     let length = runs.iter().map(|bins| bins.len()).min().unwrap_or(0);
     let requests: u64 = replications.iter().map(|run| run.measured.arrived).sum();
     let interval_ns = scenario.engine.sample_interval_ns.max(1);
@@ -27,7 +30,9 @@ pub fn trouble_ns(scenario: &Scenario, replications: &[&RunResult], limits: Limi
     let enough = (length as u64 * REQUESTS_MIN).div_ceil(requests.max(1)) as usize;
     let size = a_second.max(enough).max(1);
     let is_bad = |first: &usize| {
-        let bins = runs.iter().flat_map(|bins| &bins[*first..(first + size).min(length)]);
+        let bins = runs
+            .iter()
+            .flat_map(|bins| &bins[*first..(first + size).min(length)]);
         let Part { counts, p99_ns } = Part::new(bins);
         counts.failed_share() > limits.failed_share || p99_ns > limits.p99_ns
     };
@@ -47,7 +52,10 @@ mod tests {
         let mut scenario = fixture::scenario();
         scenario.engine.sample_interval_ns = 100 * MILLISECOND;
         scenario.warmup_ns = 0;
-        let limits = Limits { failed_share: 0.01, p99_ns: 50e6 };
+        let limits = Limits {
+            failed_share: 0.01,
+            p99_ns: 50e6,
+        };
         for (bad, failed, p99_ms, expected) in [
             (0..0, 0, 10, 0),
             (20..35, 500, 10, 4 * SECOND),
@@ -58,11 +66,19 @@ mod tests {
             let mut run = fixture::result();
             run.measured.arrived = 100_000;
             for (i, bin) in run.series.iter_mut().enumerate() {
-                let (failed, ms) = if bad.contains(&i) { (failed, p99_ms) } else { (0, 10) };
+                let (failed, ms) = if bad.contains(&i) {
+                    (failed, p99_ms)
+                } else {
+                    (0, 10)
+                };
                 bin.latency_p99_ns = ms * MILLISECOND;
                 bin.counts.by_outcome = [1_000 - failed, 0, 0, 0, failed, 0, 0, 0];
             }
-            assert_eq!(trouble_ns(&scenario, &[&run, &run], limits), expected, "{bad:?} {failed}");
+            assert_eq!(
+                trouble_ns(&scenario, &[&run, &run], limits),
+                expected,
+                "{bad:?} {failed}"
+            );
         }
     }
 }

@@ -31,14 +31,22 @@ pub struct Truncation {
 
 /// MSER-5 of finite observations taken at even intervals. Of equal `z` the smallest `d` counts. O(n).
 pub fn mser5(series: &[f64]) -> Truncation {
-    let batches: Vec<f64> =
-        series.chunks_exact(BATCH).map(|batch| batch.iter().sum::<f64>() / BATCH as f64).collect();
+    let batches: Vec<f64> = series
+        .chunks_exact(BATCH)
+        .map(|batch| batch.iter().sum::<f64>() / BATCH as f64)
+        .collect();
     let middle = batches.len() / 2;
     if batches.len() < BATCHES_LEAST {
-        return Truncation { observations: middle * BATCH, too_short: true };
+        return Truncation {
+            observations: middle * BATCH,
+            too_short: true,
+        };
     }
     let d = truncation(&batches);
-    Truncation { observations: d * BATCH, too_short: d == middle }
+    Truncation {
+        observations: d * BATCH,
+        too_short: d == middle,
+    }
 }
 
 /// The `d` in the first half with the smallest `z(d)`.
@@ -86,13 +94,18 @@ mod tests {
         for seed in 0..400 {
             let mut stream = stream(seed, 0, Purpose::Demand, 0);
             let n = stream.random_range(1..120_usize);
-            let (offset, fall) = (stream.random_range(0.0..1e4), stream.random_range(0.0..30.0));
+            let (offset, fall) = (
+                stream.random_range(0.0..1e4),
+                stream.random_range(0.0..30.0),
+            );
             let settling = stream.random_range(1.0..80.0);
             let mut draw =
                 |i| offset - fall * libm::exp(-f64::from(i) / settling) + normal.draw(&mut stream);
             let values: Vec<f64> = (0..n as u32).map(&mut draw).collect();
             let found = truncation(&values);
-            let least = (0..=n / 2).map(|d| z(&values, d)).fold(f64::INFINITY, f64::min);
+            let least = (0..=n / 2)
+                .map(|d| z(&values, d))
+                .fold(f64::INFINITY, f64::min);
             let excess = z(&values, found) - least;
             assert!(
                 found <= n / 2 && excess <= 1e-9 * least + 1e-12,
@@ -112,7 +125,14 @@ mod tests {
             (vec![1.0; 49], 20, true),
             (Vec::new(), 0, true),
         ] {
-            assert_eq!(mser5(&series), Truncation { observations, too_short }, "{series:?}");
+            assert_eq!(
+                mser5(&series),
+                Truncation {
+                    observations,
+                    too_short
+                },
+                "{series:?}"
+            );
         }
     }
 }

@@ -59,7 +59,10 @@ impl Part {
                 weight += ok;
             }
         }
-        Self { counts, p99_ns: p99_sum / weight.max(1.0) }
+        Self {
+            counts,
+            p99_ns: p99_sum / weight.max(1.0),
+        }
     }
 
     fn hangs(&self) -> bool {
@@ -80,7 +83,10 @@ pub fn worst(scenario: &Scenario, replications: &[&RunResult]) -> Option<Worst> 
     if scenario.is_calm() && !matches!(scenario.workload.arrivals, Arrivals::Burst { .. }) {
         return None;
     }
-    let runs: Vec<&[Bin]> = replications.iter().map(|run| window_bins(scenario, run)).collect();
+    let runs: Vec<&[Bin]> = replications
+        .iter()
+        .map(|run| window_bins(scenario, run))
+        .collect();
     let length = runs.iter().map(|bins| bins.len()).min()?;
     let requests: u64 = replications.iter().map(|run| run.measured.arrived).sum();
     let worst = |requests_min: u64, by_failures: bool| {
@@ -120,9 +126,18 @@ pub fn worst(scenario: &Scenario, replications: &[&RunResult]) -> Option<Worst> 
         // The one that loses most requests, and the longest of those that lose none.
         let harm = |stretch: &Range<usize>| {
             let Counts { by_outcome, .. } = all(stretch).counts;
-            (if by_failures { by_outcome[1..].iter().sum() } else { 0 }, stretch.len())
+            (
+                if by_failures {
+                    by_outcome[1..].iter().sum()
+                } else {
+                    0
+                },
+                stretch.len(),
+            )
         };
-        let worst = stretches.into_iter().min_by_key(|stretch| Reverse(harm(stretch)))?;
+        let worst = stretches
+            .into_iter()
+            .min_by_key(|stretch| Reverse(harm(stretch)))?;
         let part = worst.start * size;
         let mut begin = part..part + size;
         let mut intervals = part..ends((worst.end - 1) * size).end;
@@ -150,7 +165,11 @@ pub fn worst(scenario: &Scenario, replications: &[&RunResult]) -> Option<Worst> 
     let faults = scenario.faults.iter().map(|fault| fault.at_ns);
     let fault_ns = faults.filter(|at_ns| begin.contains(at_ns)).max();
     let start = fault_ns.unwrap_or_else(|| time(intervals.start));
-    Some(Worst { time: start..time(intervals.end), p99_ns: bad.p99_ns, counts: bad.counts })
+    Some(Worst {
+        time: start..time(intervals.end),
+        p99_ns: bad.p99_ns,
+        counts: bad.counts,
+    })
 }
 
 #[cfg(test)]
@@ -169,7 +188,12 @@ mod tests {
         let cases: [Case; 8] = [
             (|_| false, 0, 0, None),
             (|i| i == 10 || (50..65).contains(&i), 90, 0, Some((50, 65))),
-            (|i| (50..65).contains(&i) && i != 57, 10, 120, Some((50, 65))),
+            (
+                |i| (50..65).contains(&i) && i != 57,
+                10,
+                120,
+                Some((50, 65)),
+            ),
             (|i| i >= 40, 90, 0, Some((40, 100))),
             // Most of the run.
             (|i| (11..90).contains(&i), 90, 0, Some((11, 90))),
@@ -190,7 +214,10 @@ mod tests {
             }
             let at = |expected: (u64, u64)| expected.0 * SECOND / 10..expected.1 * SECOND / 10;
             assert_eq!(worst(&scenario, &[&run]), None, "nothing happens");
-            let faulty = Scenario { chaos: Some(ChaosConfig::default()), ..scenario.clone() };
+            let faulty = Scenario {
+                chaos: Some(ChaosConfig::default()),
+                ..scenario.clone()
+            };
             let found = worst(&faulty, &[&run, &run]);
             assert_eq!(found.map(|worst| worst.time), expected.map(at));
         }

@@ -26,7 +26,11 @@ impl Connecting {
     /// In a pool, the first connection that is given up ends all attempts that wait. The others stay under way, and there is
     /// a new one only for an attempt that finds fewer of them than attempts.
     pub fn wait_ns(&mut self, setup: &Setup, end: End, node: u32, at_ns: Nanos) -> Option<Nanos> {
-        let Retries { connect_timeout_ns, connects_in_pools, .. } = setup.workload.attempts.retries;
+        let Retries {
+            connect_timeout_ns,
+            connects_in_pools,
+            ..
+        } = setup.workload.attempts.retries;
         let timeout_ns = connect_timeout_ns.filter(|_| end == End::Vanished)?;
         if !connects_in_pools {
             return Some(timeout_ns);

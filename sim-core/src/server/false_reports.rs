@@ -27,7 +27,10 @@ impl Misreports {
         {
             for server in planned.first.max(first)..planned.end.min(end) {
                 let new = || Misreport::new(setup.server_stream(STREAM, ServerId(server)));
-                self.by_server.entry(server).or_insert_with(new).change(planned.change);
+                self.by_server
+                    .entry(server)
+                    .or_insert_with(new)
+                    .change(planned.change);
             }
             self.next += 1;
         }
@@ -35,7 +38,9 @@ impl Misreports {
 
     /// `None` if the heartbeats of the server are all right.
     pub fn of(&mut self, server: ServerId) -> Option<&mut Misreport> {
-        self.by_server.get_mut(&server.0).filter(|misreport| misreport.is_on())
+        self.by_server
+            .get_mut(&server.0)
+            .filter(|misreport| misreport.is_on())
     }
 }
 
@@ -62,7 +67,12 @@ struct Wrong {
 
 impl Misreport {
     pub fn new(stream: Stream) -> Self {
-        Self { stream, wrong: Wrong::default(), version: None, impossible: 0 }
+        Self {
+            stream,
+            wrong: Wrong::default(),
+            version: None,
+            impossible: 0,
+        }
     }
 
     pub const fn change(&mut self, change: ReportChange) {
@@ -110,7 +120,11 @@ impl Misreport {
                 self.impossible = self.impossible.wrapping_add(1);
             }
             Inconsistency::Backwards => {
-                let version = self.version.unwrap_or(said.version).saturating_sub(1).max(1);
+                let version = self
+                    .version
+                    .unwrap_or(said.version)
+                    .saturating_sub(1)
+                    .max(1);
                 self.version = Some(version);
                 said.version = version;
             }

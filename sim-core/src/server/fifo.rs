@@ -77,8 +77,15 @@ impl Attempts {
 impl FifoServers {
     pub fn new(setup: &Setup, ids: impl ExactSizeIterator<Item = ServerId>) -> Self {
         let callers = vec![0; ids.len()];
-        let server = |id| Server { group: setup.group_of(id) as u32, ..Server::default() };
-        Self { servers: ids.map(server).collect(), callers, meeting: Vec::new() }
+        let server = |id| Server {
+            group: setup.group_of(id) as u32,
+            ..Server::default()
+        };
+        Self {
+            servers: ids.map(server).collect(),
+            callers,
+            meeting: Vec::new(),
+        }
     }
 
     /// Most attempts are the only one of a tick at their server, and need no sorting.
@@ -88,7 +95,12 @@ impl FifoServers {
         inbox: &[Dispatch],
         sorter: &mut Sorter<Dispatch>,
     ) {
-        let Self { servers, callers, meeting, .. } = self;
+        let Self {
+            servers,
+            callers,
+            meeting,
+            ..
+        } = self;
         let (servers, callers) = (&mut servers[..], &mut callers[..]);
         let is_far = servers.len() > NEAR;
         let first = shift.first;
@@ -119,9 +131,12 @@ impl FifoServers {
         }
         let by_time = |d: &Dispatch| (d.server, d.offset_ns, d.node, d.attempt);
         let less = |a: &Dispatch, b: &Dispatch| by_time(a) < by_time(b);
-        for dispatch in
-            sorter.sort(meeting.iter().copied(), servers.len() as u64, |d| d.server - first, less)
-        {
+        for dispatch in sorter.sort(
+            meeting.iter().copied(),
+            servers.len() as u64,
+            |d| d.server - first,
+            less,
+        ) {
             callers[index(dispatch)] = 0;
             servers[index(dispatch)].serve(shift, dispatch);
         }
@@ -138,13 +153,17 @@ impl FifoServers {
             waiting: in_server - active,
             capacity,
             stage: Stage::Serving,
-            latency_ns: server.latency.reported_ns(at_ns, setup.heartbeat.latency_decay_ns),
+            latency_ns: server
+                .latency
+                .reported_ns(at_ns, setup.heartbeat.latency_decay_ns),
             up: true,
         }
     }
 
     pub fn result(&mut self, setup: &Setup, index: usize, end_ns: Nanos) -> ServerResult {
-        let Snapshot { active, waiting, .. } = self.snapshot(setup, index as u32, end_ns);
+        let Snapshot {
+            active, waiting, ..
+        } = self.snapshot(setup, index as u32, end_ns);
         let server = &self.servers[index];
         let admitted = u64::from(server.arrivals - server.full);
         ServerResult {
@@ -183,7 +202,13 @@ impl Server {
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
     pub(super) fn serve(&mut self, shift: &mut Shift<'_>, dispatch: &Dispatch) {
-        let Dispatch { offset_ns, server, node, demand, .. } = *dispatch;
+        let Dispatch {
+            offset_ns,
+            server,
+            node,
+            demand,
+            ..
+        } = *dispatch;
         let at_ns = shift.start_ns + Nanos::from(offset_ns);
         if let Message::Check(delay_ns) = dispatch.message() {
             return self.check(shift, at_ns, dispatch, delay_ns);
@@ -195,8 +220,13 @@ impl Server {
         let delay_ns = setup.server_node.constant_ns();
         let delay_ns = delay_ns.unwrap_or_else(|| setup.to_node_ns(server, node, network));
         let answer_ns = done_ns + delay_ns;
-        let time = ServiceTime { service_ns: spent_ns, writing_ns: 0 };
-        shift.out.push_served(&setup.ticks, dispatch, (answer_ns, status), time);
+        let time = ServiceTime {
+            service_ns: spent_ns,
+            writing_ns: 0,
+        };
+        shift
+            .out
+            .push_served(&setup.ticks, dispatch, (answer_ns, status), time);
     }
 
     /// Answers a health check. One that is a request waits like a request, but takes no time.
@@ -205,14 +235,21 @@ impl Server {
     fn check(&mut self, shift: &mut Shift<'_>, at_ns: Nanos, dispatch: &Dispatch, delay_ns: Nanos) {
         let group = &shift.setup.groups[self.group as usize];
         let (mut status, mut done_ns) = (Status::Ok, at_ns);
-        if shift.setup.health.health_checks.is_some_and(|checks| checks.are_requests()) {
+        if shift
+            .setup
+            .health
+            .health_checks
+            .is_some_and(|checks| checks.are_requests())
+        {
             if self.attempts.below_ns(group.room, at_ns) > at_ns {
                 status = Status::Full;
             } else {
                 done_ns = self.attempts.below_ns(group.capacity, at_ns);
             }
         }
-        shift.out.push(&shift.setup.ticks, dispatch, done_ns + delay_ns, status);
+        shift
+            .out
+            .push(&shift.setup.ticks, dispatch, done_ns + delay_ns, status);
     }
 
     /// Admits or refuses an attempt; returns when it ends at the server, and its busy time inside the measurement

@@ -51,7 +51,9 @@ impl Heartbeats {
 
     /// A server is there, from `quantum` on if it was not: its heartbeats have the rhythm that they would have had.
     pub fn resume(&mut self, setup: &Setup, server: u32, quantum: u64) {
-        let Some((mut due_ns, mut next)) = self.absent.remove(&server) else { return };
+        let Some((mut due_ns, mut next)) = self.absent.remove(&server) else {
+            return;
+        };
         while next < quantum {
             due_ns = next_due_ns(setup, due_ns, &mut self.streams[server as usize]);
             next = quantum_after(setup, due_ns, next);
@@ -100,7 +102,9 @@ pub fn quantum_after(setup: &Setup, due_ns: Nanos, previous: u64) -> u64 {
 }
 
 pub fn arrival_quantum(setup: &Setup, quantum: u64, delay_ns: Nanos) -> u64 {
-    setup.ticks.quantum_from(quantum * setup.ticks.quantum_ns + delay_ns)
+    setup
+        .ticks
+        .quantum_from(quantum * setup.ticks.quantum_ns + delay_ns)
 }
 
 /// Calls `deliver` with the node and the quantum of arrival of each heartbeat.
@@ -117,7 +121,9 @@ pub fn send(
             return;
         }
         let delay_ns = setup.to_node_ns(server.0, node, stream);
-        let extra_ns = misreport.as_mut().map_or(Some(0), |misreport| misreport.extra_ns());
+        let extra_ns = misreport
+            .as_mut()
+            .map_or(Some(0), |misreport| misreport.extra_ns());
         if let Some(extra_ns) = extra_ns {
             deliver(node, arrival_quantum(setup, quantum, delay_ns + extra_ns));
         }

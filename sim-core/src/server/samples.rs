@@ -33,7 +33,11 @@ struct Sample {
 
 impl Default for LatencySamples {
     fn default() -> Self {
-        Self { samples: SortedWindow::new(KEPT), added: 0, newest_ns: 0 }
+        Self {
+            samples: SortedWindow::new(KEPT),
+            added: 0,
+            newest_ns: 0,
+        }
     }
 }
 
@@ -41,7 +45,11 @@ impl LatencySamples {
     /// `met`: requests in the server when this one arrived.
     pub fn add(&mut self, at_ns: Nanos, met: u32, latency_ns: f32) {
         let latency_bits = latency_ns.to_bits();
-        self.samples.add(Sample { met, number: self.added, latency_bits });
+        self.samples.add(Sample {
+            met,
+            number: self.added,
+            latency_bits,
+        });
         self.added += 1;
         self.newest_ns = at_ns;
     }
@@ -49,7 +57,11 @@ impl LatencySamples {
     /// For a request that arrives now and finds `load` others; 0 before the first completion.
     pub fn estimate_ns(&self, at_ns: Nanos, load: u32, decay_ns: Option<Nanos>) -> f32 {
         let mean_ns = self.median_ns(load);
-        LatencyMean { mean_ns, last_ns: self.newest_ns }.reported_ns(at_ns, decay_ns)
+        LatencyMean {
+            mean_ns,
+            last_ns: self.newest_ns,
+        }
+        .reported_ns(at_ns, decay_ns)
     }
 
     fn median_ns(&self, load: u32) -> f32 {
@@ -70,13 +82,17 @@ impl LatencySamples {
                 (left, _) => left.is_some(),
             };
             let side = if is_left { &mut below } else { &mut right };
-            let Some(next) = side.split_off_last() else { break };
+            let Some(next) = side.split_off_last() else {
+                break;
+            };
             nearest[count] = next.latency_bits;
             count += 1;
         }
         let nearest = &mut nearest[..count];
         nearest.sort_unstable();
-        nearest.get(count / 2).map_or(0.0, |&bits| f32::from_bits(bits))
+        nearest
+            .get(count / 2)
+            .map_or(0.0, |&bits| f32::from_bits(bits))
     }
 }
 

@@ -23,8 +23,10 @@ const AXIS: Key = Key {
 
 /// A table whose rows are `keys`, then others.
 fn table(title: &str, keys: &[&[Key]], rows: impl Iterator<Item = String>) -> String {
-    let keys =
-        keys.concat().into_iter().map(|key| format!("| `{}` | | {} |\n", key.name, key.meaning));
+    let keys = keys
+        .concat()
+        .into_iter()
+        .map(|key| format!("| `{}` | | {} |\n", key.name, key.meaning));
     let rows: String = keys.chain(rows).collect();
     format!("\n### {title}\n\n| column | unit | meaning |\n|---|---|---|\n{rows}")
 }
@@ -36,8 +38,12 @@ fn part_table(title: &str, columns: &[PartColumn]) -> String {
 
 /// The metrics are those of `runs.csv`, so only what is added to their names is explained.
 fn point_table(title: &str, keys: &[&[Key]], additions: &[Key]) -> String {
-    let row =
-        |add: &Key| format!("| `<metric>{}` | that of the metric | {} |\n", add.name, add.meaning);
+    let row = |add: &Key| {
+        format!(
+            "| `<metric>{}` | that of the metric | {} |\n",
+            add.name, add.meaning
+        )
+    };
     table(title, keys, additions.iter().map(row))
 }
 
@@ -54,7 +60,10 @@ fn tables() -> String {
         keys.chain(metrics).collect(),
         part_table("`servers.csv`: a row a server of each run", SERVER_COLUMNS),
         part_table("`nodes.csv`: a row a node of each run", NODE_COLUMNS),
-        part_table("`timeseries.csv`: a row a sample interval of each run", SERIES_COLUMNS),
+        part_table(
+            "`timeseries.csv`: a row a sample interval of each run",
+            SERIES_COLUMNS,
+        ),
         part_table(
             "`server_series.csv`: a row a server and interval of each run",
             SERVER_SERIES_COLUMNS,
@@ -83,6 +92,9 @@ fn column_docs_explain_every_column_of_a_run() {
     if std::env::var_os("LBSIM_UPDATE").is_some() {
         fs::write(FILE, expected).expect("data/README.md is writable");
     } else {
-        assert!(found == expected, "data/README.md is out of date: run `cargo xtask docs`");
+        assert!(
+            found == expected,
+            "data/README.md is out of date: run `cargo xtask docs`"
+        );
     }
 }

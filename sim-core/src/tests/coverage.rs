@@ -36,14 +36,21 @@ fn covered(experiments: u32, interval: impl Fn(u32) -> Interval) -> f64 {
 #[test]
 fn intervals_hold_the_truth_as_often_as_they_say() {
     // Of 200, an honest 95 % covers 91 to 99 % in all but one of a hundred sets of seeds.
-    let (experiments, honest) = if is_campaign() { (200, 0.91..=0.99) } else { (20, 0.8..=1.0) };
+    let (experiments, honest) = if is_campaign() {
+        (200, 0.91..=0.99)
+    } else {
+        (20, 0.8..=1.0)
+    };
     let fixed = covered(experiments, |experiment| {
         mean_interval(&means(experiment, 0..5).collect::<Vec<_>>(), CONFIDENCE).expect("values")
     });
     assert!(honest.contains(&fixed), "{fixed}");
 
     // To stop as soon as the interval is narrow enough costs a little.
-    let target = Target { metric: String::new(), half_width: HalfWidth::Percent(6.0) };
+    let target = Target {
+        metric: String::new(),
+        half_width: HalfWidth::Percent(6.0),
+    };
     let stopped = covered(experiments, |experiment| {
         let mut values = Vec::new();
         for count in counts(5, 50) {

@@ -28,16 +28,33 @@ fn a_result_follows_from_scenario_seed_and_replication() {
         let expected = of(&scenario, 0);
         assert!(of(&scenario, 0) == expected);
         assert!(of(&scenario, 1) != expected);
-        assert!(of(&Scenario { seed: 2, ..scenario.clone() }, 0) != expected);
+        assert!(
+            of(
+                &Scenario {
+                    seed: 2,
+                    ..scenario.clone()
+                },
+                0
+            ) != expected
+        );
 
         let mut finer = scenario.clone();
         finer.engine.tick_ns /= 5;
-        assert!(of(&finer, 0) == expected, "the tick is no part of the model");
+        assert!(
+            of(&finer, 0) == expected,
+            "the tick is no part of the model"
+        );
 
         let mut split = scenario.clone();
         split.servers[0].count = 3;
-        split.servers.push(ServerGroup { count: 7, ..split.servers[0].clone() });
-        assert!(of(&split, 0) == expected, "two groups of equal servers are one");
+        split.servers.push(ServerGroup {
+            count: 7,
+            ..split.servers[0].clone()
+        });
+        assert!(
+            of(&split, 0) == expected,
+            "two groups of equal servers are one"
+        );
     }
 }
 
@@ -54,7 +71,11 @@ fn only_the_ratios_of_times_matter() {
         let of = |times: &str| run(&fleet(&format!("policy = '{policy}'\n{times}")));
         let (fast, slow) = (of(times), of(&times.replace("ms'", "s'")));
         let picks = |r: &RunResult| r.servers.iter().map(|s| s.picks).collect::<Vec<_>>();
-        assert_eq!((fast.total, picks(&fast)), (slow.total, picks(&slow)), "{policy}");
+        assert_eq!(
+            (fast.total, picks(&fast)),
+            (slow.total, picks(&slow)),
+            "{policy}"
+        );
         let ratio = slow.latency_sum_ns as f64 / fast.latency_sum_ns as f64;
         assert!((ratio / 1_000.0 - 1.0).abs() < 1e-6, "{policy}: {ratio}");
     }
@@ -108,27 +129,58 @@ fn replay(from_ns: Nanos, rows: &[Result<(Nanos, Nanos), String>]) -> Result<Run
          workload.arrivals = { trace = { file = 'memory', service = 'service' } }",
     );
     scenario.warmup_ns = from_ns;
-    let record =
-        |(at_ns, ns)| TraceRecord { at_ns, service_ns: Some(ns), ..TraceRecord::default() };
+    let record = |(at_ns, ns)| TraceRecord {
+        at_ns,
+        service_ns: Some(ns),
+        ..TraceRecord::default()
+    };
     let records: Vec<_> = rows.iter().map(|row| row.clone().map(record)).collect();
     let trace: Option<Box<dyn TraceSource>> = Some(Box::new(Recorded(records.into_iter())));
-    simulate(&scenario, 0, 0, Options { trace, ..Options::default() }, &|_| {})
+    simulate(
+        &scenario,
+        0,
+        0,
+        Options {
+            trace,
+            ..Options::default()
+        },
+        &|_| {},
+    )
 }
 
 #[test]
 fn a_trace_is_replayed_as_recorded() {
     let (ms, end) = (MILLISECOND, 4 * SECOND);
     // Two at one moment; what arrives at the end of the run or later is not part of it.
-    let rows = [(0, 5 * ms), (0, 7 * ms), (1_234_567, 1), (SECOND, 40 * ms), (end - 1, 2 * ms)];
+    let rows = [
+        (0, 5 * ms),
+        (0, 7 * ms),
+        (1_234_567, 1),
+        (SECOND, 40 * ms),
+        (end - 1, 2 * ms),
+    ];
     let later = [(end, 9 * ms), (end + SECOND, 9 * ms)];
     let rows: Vec<_> = rows.into_iter().chain(later).map(Ok).collect();
     let result = replay(0, &rows).expect("a sound trace");
     // Nodes take turns, and no request waits: two delays of 0.5 ms each.
-    let latencies: Vec<u128> = result.nodes.iter().map(|node| node.latency_sum_ns).collect();
-    assert_eq!(latencies, [47_000_000_u64, 11_000_000, 1_000_001].map(u128::from));
+    let latencies: Vec<u128> = result
+        .nodes
+        .iter()
+        .map(|node| node.latency_sum_ns)
+        .collect();
+    assert_eq!(
+        latencies,
+        [47_000_000_u64, 11_000_000, 1_000_001].map(u128::from)
+    );
     // The window is half open.
     for (from_ns, arrived) in [(SECOND, 2), (SECOND + ms, 1)] {
-        assert_eq!(replay(from_ns, &rows).expect("a sound trace").measured.arrived, arrived);
+        assert_eq!(
+            replay(from_ns, &rows)
+                .expect("a sound trace")
+                .measured
+                .arrived,
+            arrived
+        );
     }
 }
 
@@ -147,7 +199,11 @@ fn frames_add_up() {
     let scenario = fleet("policy = 'random'");
     for every in [1, 2] {
         let frame_ns = Some(every as Nanos * scenario.engine.sample_interval_ns);
-        let options = Options { frame_ns, threads: 3, ..Options::default() };
+        let options = Options {
+            frame_ns,
+            threads: 3,
+            ..Options::default()
+        };
         let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace");
         assert_eq!(result.frames.len(), result.series.len() / every);
         for (frame, bins) in result.frames.iter().zip(result.series.chunks(every)) {
@@ -159,7 +215,10 @@ fn frames_add_up() {
             assert_eq!((frame.counts.arrived, frame.queued), (arrived, last.queued));
         }
         for (server, total) in result.servers.iter().enumerate() {
-            let picks = result.frames.iter().map(|frame| u64::from(frame.servers[server].picks));
+            let picks = result
+                .frames
+                .iter()
+                .map(|frame| u64::from(frame.servers[server].picks));
             assert_eq!(picks.sum::<u64>(), total.picks);
         }
     }
@@ -202,20 +261,36 @@ fn frames_show_who_hangs_and_who_waits() {
          workload.arrivals.poisson.rate = '100/s'
          faults = [{ at = '1s', for = '2s', crash = { servers = '0..1', silent = true } }, { at = '4s', crash = { servers = '0..1' } }, { at = '5s', add = { count = 1, capacity = 4, service.constant.mean = '1ms' } }]",
     );
-    let options = Options { frame_ns: Some(SECOND / 2), ..Options::default() };
-    let frames = simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace").frames;
+    let options = Options {
+        frame_ns: Some(SECOND / 2),
+        ..Options::default()
+    };
+    let frames = simulate(&scenario, 0, 0, options, &|_| {})
+        .expect("no trace")
+        .frames;
     assert_eq!(frames.len(), 12);
     let at = |s: f64| &frames[(2.0 * s) as usize - 1];
     let condition = |s, server: usize| at(s).servers[server].condition;
     let states = [0.5, 2.0, 3.5, 4.5].map(|s| condition(s, 0));
     assert_eq!(
         states,
-        [Condition::Serving, Condition::Hanging, Condition::Serving, Condition::Down]
+        [
+            Condition::Serving,
+            Condition::Hanging,
+            Condition::Serving,
+            Condition::Down
+        ]
     );
-    assert_eq!([4.5, 5.5].map(|s| condition(s, 2)), [Condition::Absent, Condition::Serving]);
+    assert_eq!(
+        [4.5, 5.5].map(|s| condition(s, 2)),
+        [Condition::Absent, Condition::Serving]
+    );
     // Half of the requests go there.
     let hanging = [1.5, 2.5].map(|s| at(s).servers[0].hanging);
-    assert!((10..40).contains(&hanging[0]) && (50..100).contains(&hanging[1]), "{hanging:?}");
+    assert!(
+        (10..40).contains(&hanging[0]) && (50..100).contains(&hanging[1]),
+        "{hanging:?}"
+    );
     // Those that are open for more than a second count with the time that they have waited.
     let p99_ms = [0.5, 1.5, 2.5].map(|s| at(s).latency_p99_ns / MILLISECOND);
     assert!(p99_ms[0].max(p99_ms[1]) < 100, "{p99_ms:?}");

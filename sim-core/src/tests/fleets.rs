@@ -24,8 +24,16 @@ const MEAN_MS: Figure =
     |result| result.latency_sum_ns as f64 / result.measured.with_latency() as f64 / 1e6;
 /// Slots in use at the last fleet.
 const SLOTS: Figure = |result| {
-    let busy: u128 = last(result).servers.iter().map(|server| server.busy_ns).sum();
-    let bins = last(result).servers.iter().map(|server| server.slot_ns).sum::<u128>();
+    let busy: u128 = last(result)
+        .servers
+        .iter()
+        .map(|server| server.busy_ns)
+        .sum();
+    let bins = last(result)
+        .servers
+        .iter()
+        .map(|server| server.slot_ns)
+        .sum::<u128>();
     4000.0 * busy as f64 / bins as f64
 };
 
@@ -39,7 +47,13 @@ const FAILED: Figure = |result| (result.measured.arrived - result.measured.of(Ou
 const SERVERS: Figure = |result| result.series.last().expect("a bin").servers as f64;
 
 /// File, changed keys, figure, what it must be, and how far off a run may be.
-type Row = (&'static str, &'static [(&'static str, &'static str)], Figure, f64, f64);
+type Row = (
+    &'static str,
+    &'static [(&'static str, &'static str)],
+    Figure,
+    f64,
+    f64,
+);
 
 #[rustfmt::skip] // One a row.
 const ROWS: &[Row] = &[
@@ -79,8 +93,10 @@ const SMALL: [(&str, &str); 3] = [
     ("fleet.database.servers.0.capacity", "5"),
     ("duration", "65s"),
 ];
-const ONE_LAYER: [(&str, &str); 2] =
-    [("fleet.service.workload.retries.max", "0"), ("fleet.database.workload.retries.max", "0")];
+const ONE_LAYER: [(&str, &str); 2] = [
+    ("fleet.service.workload.retries.max", "0"),
+    ("fleet.database.workload.retries.max", "0"),
+];
 
 /// With its defaults NGINX mends all requests, and ALB has given up by then, unless it has more time.
 #[rustfmt::skip] // One a row.
@@ -90,7 +106,10 @@ const LONG_ROWS: &[Row] = &[
 ];
 
 fn scenario(file: &str, changes: &[(&str, &str)]) -> Scenario {
-    let path = format!("{}/src/tests/fleets/{file}.toml", env!("CARGO_MANIFEST_DIR"));
+    let path = format!(
+        "{}/src/tests/fleets/{file}.toml",
+        env!("CARGO_MANIFEST_DIR")
+    );
     let text = std::fs::read_to_string(path).expect("a scenario");
     let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let changes: Vec<_> = changes.iter().map(own).collect();
@@ -108,25 +127,44 @@ fn fleets_behind_fleets_agree_with_formulas() {
             .then(|| format!("{file} {changes:?}: {found}, not {expected}"))
     };
     let long = if super::is_campaign() { LONG_ROWS } else { &[] };
-    let rows: Vec<&Row> = ROWS.iter().chain(long).filter(|row| super::is_chosen(row.0)).collect();
-    let wrong: Vec<String> = rows.into_par_iter().with_max_len(1).filter_map(check).collect();
+    let rows: Vec<&Row> = ROWS
+        .iter()
+        .chain(long)
+        .filter(|row| super::is_chosen(row.0))
+        .collect();
+    let wrong: Vec<String> = rows
+        .into_par_iter()
+        .with_max_len(1)
+        .filter_map(check)
+        .collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
 fn fleets_behind_fleets_give_the_same_on_any_number_of_threads() {
-    for file in ["retries-three-layers", "limited-calls", "outer-timeout-shorter"] {
+    for file in [
+        "retries-three-layers",
+        "limited-calls",
+        "outer-timeout-shorter",
+    ] {
         let mut scenario = scenario(file, &[("workload.cancel_on_timeout", "true")]);
         (scenario.warmup_ns, scenario.duration_ns) = (500_000_000, 1_500_000_000);
         let run = |threads, tick_ns| {
             let mut scenario = scenario.clone();
             scenario.engine.tick_ns = tick_ns;
-            let options = Options { threads, always_parallel: threads > 1, ..Options::default() };
+            let options = Options {
+                threads,
+                always_parallel: threads > 1,
+                ..Options::default()
+            };
             simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace")
         };
         let expected = run(1, 500_000);
         for (threads, tick_ns) in [(2, 500_000), (3, 500_000), (1, 100_000)] {
-            assert!(run(threads, tick_ns) == expected, "{file} {threads} {tick_ns}");
+            assert!(
+                run(threads, tick_ns) == expected,
+                "{file} {threads} {tick_ns}"
+            );
         }
     }
 }

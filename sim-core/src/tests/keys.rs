@@ -17,41 +17,77 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("protocol", "as objective"),
     ("keep", "as objective"),
     ("guessed", "it warns people: config/guessed.rs"),
-    ("system", "it stands for other keys: config/scenario/tests.rs, tests of presets"),
+    (
+        "system",
+        "it stands for other keys: config/scenario/tests.rs, tests of presets",
+    ),
     ("policy.SYSTEM", "as system"),
     ("policy.preset", "as system"),
     ("policy.NAME", "as system"),
-    ("fleet.NAME", "it has the keys of a scenario: reference/fleets_tests.rs"),
+    (
+        "fleet.NAME",
+        "it has the keys of a scenario: reference/fleets_tests.rs",
+    ),
     ("servers.N.calls", "as fleet.NAME"),
-    ("workload.arrivals.trace", "`lbsim` reads files, the engine gets arrivals: tests of traces"),
-    ("workload.arrivals.closed_loop.think", "the same distributions as servers.N.service"),
+    (
+        "workload.arrivals.trace",
+        "`lbsim` reads files, the engine gets arrivals: tests of traces",
+    ),
+    (
+        "workload.arrivals.closed_loop.think",
+        "the same distributions as servers.N.service",
+    ),
 ];
 
 /// Fails if a key occurs neither in one of these scenarios nor in `behaviour.toml`.
 pub fn check_keys(scenarios: &[String]) {
     let mut tried = BTreeSet::new();
     for scenario in scenarios {
-        add(&mut tried, String::new(), &scenario.parse::<toml::Table>().expect("TOML").into());
+        add(
+            &mut tried,
+            String::new(),
+            &scenario.parse::<toml::Table>().expect("TOML").into(),
+        );
     }
-    for case in super::BEHAVIOUR.values().filter(|case| case.get("refused").is_none()) {
+    for case in super::BEHAVIOUR
+        .values()
+        .filter(|case| case.get("refused").is_none())
+    {
         add(&mut tried, String::new(), case);
-        for variant in case.get("vary").and_then(Value::as_array).into_iter().flatten() {
+        for variant in case
+            .get("vary")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+        {
             add(&mut tried, String::new(), variant);
         }
     }
     let is_below = |path: &str, start: &str| {
-        path.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        path.strip_prefix(start)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     };
     let is_tried = |key: &&str| tried.iter().any(|path| is_below(path, key));
-    let untried: Vec<&str> = KEYS.iter().map(|key| key.path).filter(|key| !is_tried(key)).collect();
+    let untried: Vec<&str> = KEYS
+        .iter()
+        .map(|key| key.path)
+        .filter(|key| !is_tried(key))
+        .collect();
     let is_exempt = |key: &&str| EXCEPTIONS.iter().any(|(start, _)| is_below(key, start));
-    let forgotten: Vec<&str> = untried.iter().copied().filter(|key| !is_exempt(key)).collect();
+    let forgotten: Vec<&str> = untried
+        .iter()
+        .copied()
+        .filter(|key| !is_exempt(key))
+        .collect();
     assert!(
         forgotten.is_empty(),
         "no random scenario and no case of behaviour.toml has {forgotten:#?}"
     );
     for (start, _) in EXCEPTIONS {
-        assert!(untried.iter().any(|key| is_below(key, start)), "{start} is no exception");
+        assert!(
+            untried.iter().any(|key| is_below(key, start)),
+            "{start} is no exception"
+        );
     }
 }
 
@@ -70,7 +106,13 @@ fn add(paths: &mut BTreeSet<String>, path: String, value: &Value) {
         }
         _ => {
             let parts = path.split('.').skip(1);
-            let parts = parts.map(|part| if part.parse::<u32>().is_ok() { "N" } else { part });
+            let parts = parts.map(|part| {
+                if part.parse::<u32>().is_ok() {
+                    "N"
+                } else {
+                    part
+                }
+            });
             paths.insert(parts.collect::<Vec<_>>().join("."));
         }
     }

@@ -18,7 +18,11 @@ fn the_key_that_needs_too_much_memory_is_named() {
         ("\nnodes.count = 1", 4 << 20, Some("servers.0.count")),
         ("\nreplications = 5", results, None),
         ("\nreplications = 6", results, Some("replications")),
-        ("\ntarget.success_rate = 0.1\nreplications_max = 6", results, Some("replications_max")),
+        (
+            "\ntarget.success_rate = 0.1\nreplications_max = 6",
+            results,
+            Some("replications_max"),
+        ),
     ] {
         let error = memory::error(&fleet(&format!("{LARGE}{change}")), memory_bytes);
         assert_eq!(error.map(|error| error.key).as_deref(), key, "{change}");
@@ -33,8 +37,16 @@ fn queues_are_known_before_they_grow() {
         // 2800 a second come for 4 s, and one server of 10 does 400.
         (hot, 9_600 * 200, 9_600 * 500),
         (&format!("{hot}\nservers.0.backlog = 100"), 0, 180_000),
-        (&format!("{hot}\npolicy = {{ ring_hash = {{ hash_balance_factor = 125 }} }}"), 0, 180_000),
-        ("workload.arrivals.poisson.rate = '200%'\ndrain = '0s'", 16_000 * 80, 16_000 * 200),
+        (
+            &format!("{hot}\npolicy = {{ ring_hash = {{ hash_balance_factor = 125 }} }}"),
+            0,
+            180_000,
+        ),
+        (
+            "workload.arrivals.poisson.rate = '200%'\ndrain = '0s'",
+            16_000 * 80,
+            16_000 * 200,
+        ),
     ] {
         let found = memory::estimate(&fleet(changes)).queues_bytes;
         assert!((least..=most).contains(&found), "{changes}: {found}");

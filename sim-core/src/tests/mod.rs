@@ -51,8 +51,12 @@ pub fn assert_survives(scenario: &Scenario) {
 
 /// As [`parse`], with a key and its value on each line.
 pub fn fleet(changes: &str) -> Scenario {
-    let changes = changes.lines().map(|line| line.trim().split_once(" = ").expect("key = value"));
-    let changes: Vec<_> = changes.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let changes = changes
+        .lines()
+        .map(|line| line.trim().split_once(" = ").expect("key = value"));
+    let changes: Vec<_> = changes
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect();
     parse(&changes).unwrap_or_else(|error| panic!("{error}"))
 }
 
@@ -99,5 +103,8 @@ fn results_are_those_recorded() {
         "results differ from sim-core/digests.tsv; if they should: \
          cargo build --workspace --example digest && target/debug/examples/digest > sim-core/digests.tsv\n{differ:#?}"
     );
-    assert!(is_quick || found.len() == recorded.len(), "cells are missing");
+    assert!(
+        is_quick || found.len() == recorded.len(),
+        "cells are missing"
+    );
 }

@@ -50,10 +50,12 @@ const UNFINISHED: [&str; 4] = [
 
 /// What may stand at the root. Results of a command that was tried there do not.
 const ROOT: &str = ".cargo .ci .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
-                    bench-harness clippy.toml data deny.toml docs notebooks rustfmt.toml sim-cli sim-core xtask";
+                    bench-harness clippy.toml data deny.toml docs notebooks sim-cli sim-core xtask";
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("a workspace")
 }
 
 /// All Rust files of the workspace, by path from its root.
@@ -80,7 +82,11 @@ fn sources() -> BTreeMap<String, String> {
 /// Number and text of the lines that are neither comments nor inline tests.
 fn product(source: &str) -> impl Iterator<Item = (usize, &str)> {
     let starts = ["\n#[cfg(test)]\nmod ", "\n#[cfg(test)]\npub(crate) mod "];
-    let tests = starts.iter().filter_map(|start| source.find(start)).min().unwrap_or(source.len());
+    let tests = starts
+        .iter()
+        .filter_map(|start| source.find(start))
+        .min()
+        .unwrap_or(source.len());
     let lines = (1..).zip(source[..tests].lines());
     lines.filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
@@ -95,7 +101,11 @@ fn sources_keep_the_rules() {
         .collect();
     let mut wrong = Vec::new();
     for (path, source) in &sources {
-        let name = path.rsplit('/').next().expect("a name").trim_end_matches(".rs");
+        let name = path
+            .rsplit('/')
+            .next()
+            .expect("a name")
+            .trim_end_matches(".rs");
         if !source.starts_with("//! ") {
             wrong.push(format!("{path} does not say what it is"));
         }
@@ -114,12 +124,16 @@ fn sources_keep_the_rules() {
 
 #[test]
 fn only_the_project_stands_at_the_root() {
-    let listed = Command::new("git").arg("ls-files").current_dir(root()).output();
+    let listed = Command::new("git")
+        .arg("ls-files")
+        .current_dir(root())
+        .output();
     let listed = String::from_utf8(listed.map(|output| output.stdout).unwrap_or_default());
     let listed = listed.expect("plain names");
     let names = listed.lines().filter_map(|path| path.split('/').next());
-    let strays: BTreeSet<&str> =
-        names.filter(|name| !ROOT.split(' ').any(|own| own == *name)).collect();
+    let strays: BTreeSet<&str> = names
+        .filter(|name| !ROOT.split(' ').any(|own| own == *name))
+        .collect();
     assert!(strays.is_empty(), "{strays:?}");
 }
 
@@ -127,13 +141,19 @@ fn only_the_project_stands_at_the_root() {
 fn folders_use_lower_floors_only() {
     let mut wrong = Vec::new();
     for (path, source) in &sources() {
-        let of_crate =
-            FLOORS.iter().find_map(|(own, floors)| Some((path.strip_prefix(own)?, floors)));
-        let Some((inside, floors)) = of_crate else { continue };
-        let Some((folder, file)) = inside.split_once('/') else { continue };
+        let of_crate = FLOORS
+            .iter()
+            .find_map(|(own, floors)| Some((path.strip_prefix(own)?, floors)));
+        let Some((inside, floors)) = of_crate else {
+            continue;
+        };
+        let Some((folder, file)) = inside.split_once('/') else {
+            continue;
+        };
         let floor = |folder: &str| floors.iter().position(|floor| floor.contains(&folder));
-        let is_test =
-            ["tests.rs", "fixture.rs", "goodness.rs"].iter().any(|end| file.ends_with(end));
+        let is_test = ["tests.rs", "fixture.rs", "goodness.rs"]
+            .iter()
+            .any(|end| file.ends_with(end));
         if folder == "tests" || is_test {
             continue;
         }
@@ -142,7 +162,10 @@ fn folders_use_lower_floors_only() {
         }
         for (number, line) in product(source) {
             for used in line.split("crate::").skip(1) {
-                let used = used.split(|c: char| !c.is_ascii_lowercase()).next().expect("a name");
+                let used = used
+                    .split(|c: char| !c.is_ascii_lowercase())
+                    .next()
+                    .expect("a name");
                 let pair = (folder, used);
                 let is_lower = floor(used) < floor(folder) && !HIDDEN.contains(&pair);
                 if used != folder && floor(used).is_some() && !is_lower {

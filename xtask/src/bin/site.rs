@@ -31,25 +31,43 @@ const PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a crash test
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result<()> {
-    let root = &Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
+    let root = &Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("..")
+        .canonicalize()?;
     let site = &root.join("target/site");
-    let is_test = std::env::args().nth(1).is_some_and(|argument| argument == "test");
+    let is_test = std::env::args()
+        .nth(1)
+        .is_some_and(|argument| argument == "test");
 
     if site.exists() {
         fs::remove_dir_all(site)?;
     }
     fs::create_dir_all(site)?;
     program(root, site, is_test)?;
-    for path in files(root, &["sim-cli/answers/src/page", "xtask/site"], ["css", "js"])? {
-        fs::copy(root.join(&path), site.join(path.file_name().expect("a file")))?;
+    for path in files(
+        root,
+        &["sim-cli/answers/src/page", "xtask/site"],
+        ["css", "js"],
+    )? {
+        fs::copy(
+            root.join(&path),
+            site.join(path.file_name().expect("a file")),
+        )?;
     }
     let page = fs::read_to_string(root.join("sim-cli/answers/src/page/page.html"))?;
     // Chats want the whole address of a picture; only who publishes the site knows it.
     let address = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
     let head = PREVIEW.replace("ADDRESS", &address.unwrap_or_default()) + POLICY;
-    let page = page.replace("<script src=\"program.js\">", ENGINE).replace("<title>", &head);
+    let page = page
+        .replace("<script src=\"program.js\">", ENGINE)
+        .replace("<title>", &head);
     fs::write(site.join("index.html"), page)?;
-    Pages { root, site, paths: files(root, &FOLDERS, ["md", "ipynb"])? }.write()?;
+    Pages {
+        root,
+        site,
+        paths: files(root, &FOLDERS, ["md", "ipynb"])?,
+    }
+    .write()?;
     println!("{} is made: any web server can serve it", site.display());
     Ok(())
 }
@@ -57,8 +75,11 @@ fn main() -> Result<()> {
 /// The program, packed, and what unpacks it: gzip, which browsers have, leaves it a third larger.
 fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     // A test shows a few seconds: building the program takes longer than it runs.
-    let (profile, folder) =
-        if is_test { ("dev --config profile.dev.opt-level=0", "debug") } else { ("web", "web") };
+    let (profile, folder) = if is_test {
+        ("dev --config profile.dev.opt-level=0", "debug")
+    } else {
+        ("web", "web")
+    };
     let target = root.join("target");
     let program = target.join(TARGET).join(folder).join("lbsim-web.wasm");
     run(
@@ -71,13 +92,25 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     let level = if is_test { "0" } else { "9e" };
     // WebAssembly has no alignment.
     let method = format!("--lzma2=preset={level},pb=0,lc=4");
-    run(root, &format!("xz {method} --check=crc32 --keep --force {}", program.display()))?;
+    run(
+        root,
+        &format!(
+            "xz {method} --check=crc32 --keep --force {}",
+            program.display()
+        ),
+    )?;
     let packed = program.with_extension("wasm.xz");
-    println!("the program is {} bytes compressed", packed.metadata()?.len());
+    println!(
+        "the program is {} bytes compressed",
+        packed.metadata()?.len()
+    );
     fs::rename(packed, site.join("lbsim.wasm.xz"))?;
     run(&target, &format!("npm pack --silent {UNPACKER}"))?;
     let file = "package/dist/package/xz-decompress.min.js";
-    run(&target, &format!("tar xzf {}.tgz {file}", UNPACKER.replace('@', "-")))?;
+    run(
+        &target,
+        &format!("tar xzf {}.tgz {file}", UNPACKER.replace('@', "-")),
+    )?;
     fs::rename(target.join(file), site.join("xz.js"))?;
     Ok(())
 }
@@ -86,7 +119,10 @@ fn run(folder: &Path, command: &str) -> Result<()> {
     let mut words = command.split(' ');
     let mut program = Command::new(words.next().expect("a program"));
     // Code for browsers need not please clippy, which may look at the rest (.ci/run).
-    program.args(words).current_dir(folder).env_remove("RUSTC_WORKSPACE_WRAPPER");
+    program
+        .args(words)
+        .current_dir(folder)
+        .env_remove("RUSTC_WORKSPACE_WRAPPER");
     match program.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{command}: {status}").into()),
@@ -102,7 +138,11 @@ fn files(root: &Path, folders: &[&str], endings: [&str; 2]) -> Result<BTreeSet<P
             files.insert(Path::new(folder).join(entry?.file_name()));
         }
     }
-    files.retain(|path| endings.iter().any(|ending| path.extension() == Some(ending.as_ref())));
+    files.retain(|path| {
+        endings
+            .iter()
+            .any(|ending| path.extension() == Some(ending.as_ref()))
+    });
     Ok(files)
 }
 
@@ -132,8 +172,10 @@ impl Pages<'_> {
             };
             let title = title(&body);
             let up = up(path);
-            let document =
-                DOCUMENT.replace("UP", &up).replace("TITLE", &title).replace("BODY", &body);
+            let document = DOCUMENT
+                .replace("UP", &up)
+                .replace("TITLE", &title)
+                .replace("BODY", &body);
             let file = self.site.join(address(path));
             fs::create_dir_all(file.parent().expect("a folder"))?;
             fs::write(file, document)?;
@@ -194,7 +236,10 @@ impl Pages<'_> {
         if self.paths.contains(&path) {
             return Ok(Some(format!("{up}{}{part}", address(&path).display())));
         }
-        let sample = path.strip_prefix("data/scenarios").ok().and_then(Path::file_stem);
+        let sample = path
+            .strip_prefix("data/scenarios")
+            .ok()
+            .and_then(Path::file_stem);
         Ok(sample.map(|name| format!("{up}#sample.{}", name.display())))
     }
 
@@ -215,7 +260,9 @@ impl Pages<'_> {
             )?;
             for output in cell["outputs"].as_array().into_iter().flatten() {
                 let data = &output["data"];
-                let image = data["image/png"].as_str().map(|image| image.replace('\n', ""));
+                let image = data["image/png"]
+                    .as_str()
+                    .map(|image| image.replace('\n', ""));
                 let (table, text) = (joined(&data["text/html"]), joined(&data["text/plain"]));
                 match image {
                     Some(png) => {
@@ -239,7 +286,9 @@ impl Pages<'_> {
 
 /// A text of a notebook: a list of lines, or one text.
 fn joined(text: &Value) -> String {
-    let lines = text.as_array().map(|lines| lines.iter().filter_map(Value::as_str).collect());
+    let lines = text
+        .as_array()
+        .map(|lines| lines.iter().filter_map(Value::as_str).collect());
     lines.unwrap_or_else(|| text.as_str().unwrap_or_default().to_owned())
 }
 
@@ -254,27 +303,40 @@ fn nothing() -> Event<'static> {
 /// Where a page of the repository stands on the site.
 fn address(page: &Path) -> PathBuf {
     let is_index = page.ends_with("README.md") && page != Path::new("README.md");
-    if is_index { page.with_file_name("index.html") } else { page.with_extension("html") }
+    if is_index {
+        page.with_file_name("index.html")
+    } else {
+        page.with_extension("html")
+    }
 }
 
 /// From a page to the root of the site.
 fn up(page: &Path) -> String {
     let folders = page.components().count() - 1;
-    if folders == 0 { "./".to_owned() } else { "../".repeat(folders) }
+    if folders == 0 {
+        "./".to_owned()
+    } else {
+        "../".repeat(folders)
+    }
 }
 
 /// As GitHub names headings.
 fn heading_name(text: &str) -> String {
     let kept = text.to_lowercase();
-    let kept = kept.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    let kept = kept
+        .chars()
+        .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
 /// The title of a page: its first heading.
 fn title(body: &str) -> String {
-    let heading =
-        body.split_once("<h1").and_then(|(_, rest)| rest.split_once('>')?.1.split_once("</h1>"));
+    let heading = body
+        .split_once("<h1")
+        .and_then(|(_, rest)| rest.split_once('>')?.1.split_once("</h1>"));
     let text = heading.map_or("lbsim", |(text, _)| text);
     // Without elements such as `<code>`.
-    text.split('<').map(|part| part.rsplit('>').next().unwrap_or_default()).collect()
+    text.split('<')
+        .map(|part| part.rsplit('>').next().unwrap_or_default())
+        .collect()
 }

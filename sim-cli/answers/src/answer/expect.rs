@@ -21,15 +21,32 @@ pub struct Check {
 
 impl Check {
     fn new(expectation: &Expectation, policy: &str, mean: Option<f64>) -> Self {
-        let Expectation { metric, comparison, bound, .. } = expectation;
+        let Expectation {
+            metric,
+            comparison,
+            bound,
+            ..
+        } = expectation;
         let pass = meets(expectation, mean);
         let (policy, metric) = (policy.to_owned(), metric.clone());
-        Self { policy, metric, comparison: *comparison, bound: *bound, mean, pass }
+        Self {
+            policy,
+            metric,
+            comparison: *comparison,
+            bound: *bound,
+            mean,
+            pass,
+        }
     }
 }
 
 /// Whether a metric with this mean, which may be unknown, is within a bound.
-pub fn meets(Expectation { comparison, bound, .. }: &Expectation, mean: Option<f64>) -> bool {
+pub fn meets(
+    Expectation {
+        comparison, bound, ..
+    }: &Expectation,
+    mean: Option<f64>,
+) -> bool {
     mean.is_some_and(|mean| match comparison {
         // The mean of three times 0.99 is slightly less than 0.99.
         _ if number::is_rounding(mean - bound, *bound) => comparison.ends_with('='),
@@ -40,10 +57,20 @@ pub fn meets(Expectation { comparison, bound, .. }: &Expectation, mean: Option<f
 
 impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { policy, metric, comparison, bound, mean, pass } = self;
+        let Self {
+            policy,
+            metric,
+            comparison,
+            bound,
+            mean,
+            pass,
+        } = self;
         let found = mean.map_or("unknown".to_owned(), |mean| number::plain(mean, "share"));
         let result = if *pass { "pass" } else { "FAIL" };
-        writeln!(f, "{result}  {policy}: {metric} {comparison} {bound}, found {found}")
+        writeln!(
+            f,
+            "{result}  {policy}: {metric} {comparison} {bound}, found {found}"
+        )
     }
 }
 
@@ -61,7 +88,9 @@ pub fn check(results: &Results) -> Vec<Check> {
         }
         checks
     };
-    let expected = results.scenario().map_or(&[][..], |scenario| &scenario.expect);
+    let expected = results
+        .scenario()
+        .map_or(&[][..], |scenario| &scenario.expect);
     expected.iter().flat_map(checks).collect()
 }
 
@@ -78,7 +107,12 @@ mod tests {
             (">=", [false, true, true, false]),
         ] {
             let metric = "ok".to_owned();
-            let expectation = Expectation { policy: None, metric, comparison, bound: 0.99 };
+            let expectation = Expectation {
+                policy: None,
+                metric,
+                comparison,
+                bound: 0.99,
+            };
             let found = [Some(0.9), Some((0.99 + 0.99 + 0.99) / 3.0), Some(1.0), None];
             let found = found.map(|mean| Check::new(&expectation, "random", mean).pass);
             assert_eq!(found, passes, "{comparison}");

@@ -19,14 +19,27 @@ const LINES_MAX: usize = 12;
 /// What a scenario simulates: how much of the capacity its load takes, what its faults hit, and the limits that decide
 /// results, set or by default.
 pub fn summary(scenario: &Scenario) -> String {
-    let Scenario { name, seed, replications, replications_max, engine, heartbeat, .. } = scenario;
-    let targets = scenario.target.iter().map(|t| format!("{} ± {}", t.metric, t.half_width));
+    let Scenario {
+        name,
+        seed,
+        replications,
+        replications_max,
+        engine,
+        heartbeat,
+        ..
+    } = scenario;
+    let targets = scenario
+        .target
+        .iter()
+        .map(|t| format!("{} ± {}", t.metric, t.half_width));
     let targets = targets.collect::<Vec<_>>().join(", ");
     let repeated = match scenario.target[..] {
         [] => counted((*replications).into(), "replication"),
         _ => format!("{replications} to {replications_max} replications, until {targets}"),
     };
-    let found = scenario.warmup_auto.then(|| "found by a pilot run".to_owned());
+    let found = scenario
+        .warmup_auto
+        .then(|| "found by a pilot run".to_owned());
     let warmup = found.unwrap_or_else(|| duration(scenario.warmup_ns));
     let capacity = scenario.capacity_per_s();
     let share = |rate: f64| {
@@ -38,18 +51,35 @@ pub fn summary(scenario: &Scenario) -> String {
         };
         format!("{:.1} % of the capacity{note}", 100.0 * rate / capacity)
     };
-    let load = scenario.offered_per_s().map_or("as recorded in the trace".to_owned(), |rate| {
-        let peak = scenario.peak_per_s().filter(|(peak, _)| peak - rate > PEAK_LEAST * capacity);
-        let peak = peak.map(|(peak, when)| format!("; at its peak {when}: {}", share(peak)));
-        let (requests, peak) = (rate * seconds(scenario.duration_ns), peak.unwrap_or_default());
-        let of_zone = |(zone, own, part): (&str, f64, f64)| {
-            let load = own * rate / (part * capacity);
-            (load >= 1.0).then(|| format!("; in zone {zone} {:.0} % (overload)", 100.0 * load))
-        };
-        let zones: String = scenario.zone_shares().into_iter().filter_map(of_zone).collect();
-        format!("{rate:.0} requests/s, {}, {requests:.0} per run{peak}{zones}", share(rate))
-    });
-    let has_own = scenario.policies.iter().any(|policy| policy.system().is_none());
+    let load = scenario
+        .offered_per_s()
+        .map_or("as recorded in the trace".to_owned(), |rate| {
+            let peak = scenario
+                .peak_per_s()
+                .filter(|(peak, _)| peak - rate > PEAK_LEAST * capacity);
+            let peak = peak.map(|(peak, when)| format!("; at its peak {when}: {}", share(peak)));
+            let (requests, peak) = (
+                rate * seconds(scenario.duration_ns),
+                peak.unwrap_or_default(),
+            );
+            let of_zone = |(zone, own, part): (&str, f64, f64)| {
+                let load = own * rate / (part * capacity);
+                (load >= 1.0).then(|| format!("; in zone {zone} {:.0} % (overload)", 100.0 * load))
+            };
+            let zones: String = scenario
+                .zone_shares()
+                .into_iter()
+                .filter_map(of_zone)
+                .collect();
+            format!(
+                "{rate:.0} requests/s, {}, {requests:.0} per run{peak}{zones}",
+                share(rate)
+            )
+        });
+    let has_own = scenario
+        .policies
+        .iter()
+        .any(|policy| policy.system().is_none());
     let heartbeats = if !has_own {
         "none: servers send none to real systems".to_owned()
     } else if heartbeat.is_on {
@@ -96,19 +126,39 @@ pub fn summary(scenario: &Scenario) -> String {
         duration(scenario.network.round_trip_ns().round() as Nanos),
         block(
             "servers",
-            scenario.servers.iter().enumerate().flat_map(|(i, g)| group(scenario, i, g))
+            scenario
+                .servers
+                .iter()
+                .enumerate()
+                .flat_map(|(i, g)| group(scenario, i, g))
         ),
         block("zones", zones(scenario)) + &block("behind", layers::loads(scenario)),
         block("requests", scenario.requests.iter().map(kind))
-            + &if has_own { attempts(scenario) } else { String::new() },
-        scenario.policies.iter().map(PolicyConfig::name).collect::<Vec<_>>().join(", "),
+            + &if has_own {
+                attempts(scenario)
+            } else {
+                String::new()
+            },
+        scenario
+            .policies
+            .iter()
+            .map(PolicyConfig::name)
+            .collect::<Vec<_>>()
+            .join(", "),
         (0..scenario.policies.len())
             .filter_map(|policy| system(scenario, policy))
             .collect::<String>(),
         block("faults", layers::faults(scenario)),
         block("", without_effect(scenario)),
         block("sessions", sessions(scenario)),
-        block("detection", if has_own { detection(scenario) } else { Vec::new() }),
+        block(
+            "detection",
+            if has_own {
+                detection(scenario)
+            } else {
+                Vec::new()
+            }
+        ),
         block("expected", (bounds > 0).then(|| counted(bounds, "bound"))),
     )
 }
@@ -117,7 +167,11 @@ pub fn summary(scenario: &Scenario) -> String {
 fn block(label: &str, lines: impl IntoIterator<Item = String>) -> String {
     let mut lines = lines.into_iter();
     let shown: Vec<String> = lines.by_ref().take(LINES_MAX).collect();
-    let rest = if lines.next().is_some() { "           ...\n" } else { "" };
+    let rest = if lines.next().is_some() {
+        "           ...\n"
+    } else {
+        ""
+    };
     let lines = shown
         .iter()
         .enumerate()
@@ -127,12 +181,24 @@ fn block(label: &str, lines: impl IntoIterator<Item = String>) -> String {
 
 /// A kind of requests, and who sends them.
 fn kind(
-    RequestKind { name, share_ppm, closed_loop, service, tokens, priority }: &RequestKind,
+    RequestKind {
+        name,
+        share_ppm,
+        closed_loop,
+        service,
+        tokens,
+        priority,
+    }: &RequestKind,
 ) -> String {
     let share = (*share_ppm > 0).then(|| format!("{} % of the load", f64::from(*share_ppm) / 1e4));
-    let clients =
-        closed_loop.as_ref().map(|own| counted(own.clients.into(), "client") + " beside the load");
-    let whose = share.into_iter().chain(clients).collect::<Vec<_>>().join(" and ");
+    let clients = closed_loop
+        .as_ref()
+        .map(|own| counted(own.clients.into(), "client") + " beside the load");
+    let whose = share
+        .into_iter()
+        .chain(clients)
+        .collect::<Vec<_>>()
+        .join(" and ");
     let takes = match tokens {
         Some(own) => format!(
             "prompts of {} tokens, answers of {}, priority {priority}",
@@ -148,24 +214,43 @@ fn kind(
 
 /// What a server remembers, and what it takes longer if it does not.
 fn remembered(group: &ServerGroup) -> String {
-    let Some(memory) = &group.conduct.memory else { return String::new() };
+    let Some(memory) = &group.conduct.memory else {
+        return String::new();
+    };
     let miss = memory.miss.as_ref().map_or_else(String::new, |miss| {
         let longer = rounded(miss.mean_ns());
         format!(", and takes {longer} longer for others")
     });
-    format!("; remembers {}{miss} (capacity: if any server gets any request)", memory.size)
+    format!(
+        "; remembers {}{miss} (capacity: if any server gets any request)",
+        memory.size
+    )
 }
 
 /// A group of servers, with the least latency that can be expected of it.
 fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] {
-    let ServerGroup { name, count, capacity, backlog, service, speed, .. } = group;
-    let name = name.as_ref().map_or_else(String::new, |name| format!("{name}: "));
+    let ServerGroup {
+        name,
+        count,
+        capacity,
+        backlog,
+        service,
+        speed,
+        ..
+    } = group;
+    let name = name
+        .as_ref()
+        .map_or_else(String::new, |name| format!("{name}: "));
     let queue = backlog.map_or("any number of requests may wait".to_owned(), |backlog| {
         format!("more than {backlog} waiting are refused (servers.{index}.backlog = {backlog})")
     });
     let latencies = scenario.unqueued(group);
-    let quantile =
-        |q| latencies.as_ref().and_then(|all| all.quantile_ns(q)).map(|ns| rounded(ns as f64));
+    let quantile = |q| {
+        latencies
+            .as_ref()
+            .and_then(|all| all.quantile_ns(q))
+            .map(|ns| rounded(ns as f64))
+    };
     let times = match (quantile(0.5), quantile(0.99)) {
         _ if let Some(tokens) = &group.conduct.tokens => format!(
             "reads {:.0} prompt tokens/s, and writes one every {} to each request{}{}",
@@ -175,7 +260,9 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
                 0 => String::new(),
                 readers => format!("; the first {readers} only read, the others only write"),
             },
-            tokens.offload.map_or_else(String::new, |own| format!("; {} in main memory", own.size))
+            tokens
+                .offload
+                .map_or_else(String::new, |own| format!("; {} in main memory", own.size))
         ),
         (Some(p50), Some(p99)) => {
             let mean = rounded(service.mean_ns() / speed);
@@ -183,12 +270,20 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
         }
         _ => "service times as recorded in the trace".to_owned(),
     };
-    let (servers, slots) =
-        (counted((*count).into(), "server"), counted((*capacity).into(), "slot"));
+    let (servers, slots) = (
+        counted((*count).into(), "server"),
+        counted((*capacity).into(), "slot"),
+    );
     let most = group.autoscale.map_or_else(String::new, |autoscale| {
-        let what =
-            if group.conduct.tokens.is_some() { "of the memory in use" } else { "busy slots" };
-        format!(" (at most {}, for {} % {what})", autoscale.max, autoscale.target_percent)
+        let what = if group.conduct.tokens.is_some() {
+            "of the memory in use"
+        } else {
+            "busy slots"
+        };
+        format!(
+            " (at most {}, for {} % {what})",
+            autoscale.max, autoscale.target_percent
+        )
     });
     let remembered = remembered(group);
     let handshake = group
@@ -206,14 +301,24 @@ fn zones(scenario: &Scenario) -> impl Iterator<Item = String> {
     let (mut servers, nodes) = (scenario.server_zones(), scenario.node_zones());
     servers.truncate(scenario.configured_count() as usize);
     let names = scenario.zone_names();
-    let rule = format!("zones = \"{}\" says where requests go", scenario.zones.word());
+    let rule = format!(
+        "zones = \"{}\" says where requests go",
+        scenario.zones.word()
+    );
     // Systems have rules of their own.
-    let is_used = scenario.policies.iter().any(|policy| policy.system().is_none());
+    let is_used = scenario
+        .policies
+        .iter()
+        .any(|policy| policy.system().is_none());
     let rule = (is_used && !names.is_empty()).then_some(rule);
     let count = |zones: &[&str], name| zones.iter().filter(|zone| **zone == name).count() as u64;
     let zone = |name| {
         let (nodes, servers) = (count(&nodes, name), count(&servers, name));
-        format!("{name}: {}, {}", counted(nodes, "load balancer"), counted(servers, "server"))
+        format!(
+            "{name}: {}, {}",
+            counted(nodes, "load balancer"),
+            counted(servers, "server")
+        )
     };
     let zones: Vec<String> = names.into_iter().map(zone).collect();
     zones.into_iter().chain(rule)
@@ -240,19 +345,33 @@ fn system(scenario: &Scenario, policy: usize) -> Option<String> {
         max => format!("{max} retries when {kinds}"),
     };
     let connections =
-        scenario.workload.attempts.connections.map_or_else(String::new, |connections| {
-            format!("; clients keep {} connections a load balancer", connections.per_node)
-        });
+        scenario
+            .workload
+            .attempts
+            .connections
+            .map_or_else(String::new, |connections| {
+                format!(
+                    "; clients keep {} connections a load balancer",
+                    connections.per_node
+                )
+            });
     let zones = match &scenario.zones {
         zones if zones == general => String::new(),
         zones => format!("; zones = \"{}\"", zones.word()),
     };
-    Some(format!("{name:<10} {title}:\n           {out}; {retries}{connections}{zones}\n"))
+    Some(format!(
+        "{name:<10} {title}:\n           {out}; {retries}{connections}{zones}\n"
+    ))
 }
 
 /// Which servers clients go to, and whether these remember them.
 fn sessions(scenario: &Scenario) -> Vec<String> {
-    let Scenario { workload, policies, sticky, .. } = scenario;
+    let Scenario {
+        workload,
+        policies,
+        sticky,
+        ..
+    } = scenario;
     let mut lines = Vec::new();
     if let Some(sticky) = sticky {
         let by = match sticky.by {
@@ -261,8 +380,11 @@ fn sessions(scenario: &Scenario) -> Vec<String> {
         };
         lines.push(format!("stay at their server by {by} (sticky.by)"));
     }
-    let by_key: Vec<&str> =
-        policies.iter().filter(|policy| policy.needs().keys).map(PolicyConfig::name).collect();
+    let by_key: Vec<&str> = policies
+        .iter()
+        .filter(|policy| policy.needs().keys)
+        .map(PolicyConfig::name)
+        .collect();
     if workload.closed_loop.is_some() && workload.sessions.is_none() && !by_key.is_empty() {
         lines.push(format!(
             "none: clients ask for something else each time, and {} sends them elsewhere; \
@@ -275,12 +397,22 @@ fn sessions(scenario: &Scenario) -> Vec<String> {
 
 /// Faults that some policies never notice.
 fn without_effect(scenario: &Scenario) -> Option<String> {
-    let faults = scenario.faults.iter().filter(|fault| fault.kind.is_of_heartbeats()).count();
-    let systems = scenario.policies.iter().filter(|policy| policy.system().is_some());
+    let faults = scenario
+        .faults
+        .iter()
+        .filter(|fault| fault.kind.is_of_heartbeats())
+        .count();
+    let systems = scenario
+        .policies
+        .iter()
+        .filter(|policy| policy.system().is_some());
     let systems: Vec<&str> = systems.map(PolicyConfig::name).collect();
     (faults > 0 && !systems.is_empty()).then(|| {
         let faults = counted(faults as u64, "fault");
-        format!("{faults} of heartbeats: no effect under {}, which gets none", systems.join(", "))
+        format!(
+            "{faults} of heartbeats: no effect under {}, which gets none",
+            systems.join(", ")
+        )
     })
 }
 
@@ -293,8 +425,13 @@ fn attempts(scenario: &Scenario) -> String {
         });
         format!("{what:<10} at most {max} a request, {budget}\n")
     };
-    let (retries, hedge) = (&scenario.workload.attempts.retries, &scenario.workload.attempts.hedge);
-    let hedges = hedge.iter().map(|hedge| line("hedge", hedge.max, Some(hedge.budget_ppm)));
+    let (retries, hedge) = (
+        &scenario.workload.attempts.retries,
+        &scenario.workload.attempts.hedge,
+    );
+    let hedges = hedge
+        .iter()
+        .map(|hedge| line("hedge", hedge.max, Some(hedge.budget_ppm)));
     let retries = (retries.max > 0).then(|| line("retries", retries.max, retries.budget_ppm));
     retries.into_iter().chain(hedges).collect()
 }
@@ -305,7 +442,11 @@ fn detection(scenario: &Scenario) -> Vec<String> {
         return Vec::new();
     }
     let mut lines = vec![noticed(scenario, "a failed server is never noticed")];
-    let HealthConfig { health_checks, outlier_ejection, .. } = &scenario.health;
+    let HealthConfig {
+        health_checks,
+        outlier_ejection,
+        ..
+    } = &scenario.health;
     // Nobody panics because of silence.
     let judges = health_checks.is_some() || outlier_ejection.is_some();
     let panic = scenario.health.panic_threshold;
@@ -320,21 +461,25 @@ fn detection(scenario: &Scenario) -> Vec<String> {
 
 /// How load balancers notice that a server has failed, and how soon.
 fn noticed(scenario: &Scenario, otherwise: &str) -> String {
-    let Scenario { health, heartbeat, .. } = scenario;
+    let Scenario {
+        health, heartbeat, ..
+    } = scenario;
     if scenario.reports.oracle {
         return "a failed server is noticed at once (view.oracle)".to_owned();
     }
     let silence_ns = heartbeat.failure_timeout_ns;
     let silence = (heartbeat.is_on && silence_ns < scenario.duration_ns)
         .then(|| format!("after about {} of silence", duration(silence_ns)));
-    let checks = health.health_checks.map(|checks| match checks.noticed_within_ns() {
-        None => "when a connection breaks".to_owned(),
-        Some(ns) => format!(
-            "by {}, within {}",
-            counted(checks.fall.into(), "failed health check"),
-            duration(ns)
-        ),
-    });
+    let checks = health
+        .health_checks
+        .map(|checks| match checks.noticed_within_ns() {
+            None => "when a connection breaks".to_owned(),
+            Some(ns) => format!(
+                "by {}, within {}",
+                counted(checks.fall.into(), "failed health check"),
+                duration(ns)
+            ),
+        });
     let ejection = health.outlier_ejection.filter(|ejection| {
         let most = ejection.max_ejected * f64::from(scenario.server_count());
         ejection.cap != EjectionCap::Never || most >= 1.0
@@ -342,7 +487,11 @@ fn noticed(scenario: &Scenario, otherwise: &str) -> String {
     let ejection = ejection.map(|ejection| ejection.consecutive_failures);
     let ejection = ejection.filter(|failures| *failures > 0);
     let ejection = ejection.map(|failures| format!("by {failures} failures in a row"));
-    match &[silence, checks, ejection].into_iter().flatten().collect::<Vec<_>>()[..] {
+    match &[silence, checks, ejection]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()[..]
+    {
         [] => otherwise.to_owned(),
         ways => format!("a failed server is noticed {}", ways.join(", or ")),
     }
@@ -353,17 +502,26 @@ mod tests {
     use super::*;
 
     fn told(overrides: &[(&str, &str)]) -> String {
-        let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string()));
+        let overrides = overrides
+            .iter()
+            .map(|(key, value)| (key.to_string(), value.to_string()));
         let text = include_str!("../../../tests/small.toml");
         let scenario =
-            Scenario::parse(text, &overrides.collect::<Vec<_>>(), &|_| Err(String::new()));
+            Scenario::parse(
+                text,
+                &overrides.collect::<Vec<_>>(),
+                &|_| Err(String::new()),
+            );
         summary(&scenario.expect("valid"))
     }
 
     #[test]
     fn retries_of_systems_are_told_as_they_are() {
         for (policy, expected) in [
-            ("nginx", "a retry on each other server when refused, lost, timed_out"),
+            (
+                "nginx",
+                "a retry on each other server when refused, lost, timed_out",
+            ),
             ("haproxy", "3 retries when refused"),
             ("envoy", "1 retry when refused, lost"),
             ("linkerd", "no retries"),
@@ -393,7 +551,10 @@ mod tests {
             ),
         ] {
             let summary = told(&[("workload.arrivals", arrivals)]);
-            assert!(summary.contains(&format!("load       {expected}")), "{summary}");
+            assert!(
+                summary.contains(&format!("load       {expected}")),
+                "{summary}"
+            );
         }
     }
 }

@@ -14,16 +14,26 @@ use crate::comparison::judge_of;
 /// What `lbsim run --json` prints, and the sentence with which the summary begins.
 pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
     let mut object = result_json(results, &expect::check(results), skipped);
-    object["text"] = summary::answer(results, judge_of(results, &[])).trim_end().into();
+    object["text"] = summary::answer(results, judge_of(results, &[]))
+        .trim_end()
+        .into();
     object
 }
 
 /// `verdict` and `metrics` are those of the first policy.
 pub fn result_json(results: &Results, checks: &[Check], skipped: &[SkippedLines]) -> Value {
     let asked = results.reported();
-    let policies = results.points.iter().map(|point| (&point.policy, point_json(point, &asked)));
+    let policies = results
+        .points
+        .iter()
+        .map(|point| (&point.policy, point_json(point, &asked)));
     let policies: Vec<(&String, Value)> = policies.collect();
-    let Scenario { name, seed, warmup_ns, .. } = &*results.points[0].scenario;
+    let Scenario {
+        name,
+        seed,
+        warmup_ns,
+        ..
+    } = &*results.points[0].scenario;
     let mut object = policies[0].1.clone();
     object["name"] = name.as_str().into();
     object["seed"] = (*seed).into();
@@ -32,7 +42,9 @@ pub fn result_json(results: &Results, checks: &[Check], skipped: &[SkippedLines]
     object["warmup_found"] = results.points[0].is_settled.is_some().into();
     object["warmup_too_short_for"] = json!(summary::unsettled(results));
     object["expect"] = json!(checks);
-    let policies = policies.into_iter().map(|(policy, value)| (policy.clone(), value));
+    let policies = policies
+        .into_iter()
+        .map(|(policy, value)| (policy.clone(), value));
     object["policies"] = policies.collect::<Map<_, _>>().into();
     if !skipped.is_empty() {
         object["traces"] = json!(skipped);

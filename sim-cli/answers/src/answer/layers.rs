@@ -35,11 +35,17 @@ pub fn loads(front: &Scenario) -> Vec<String> {
             Avoid::Tried => retries.max.min(others),
             _ => retries.max,
         };
-        let budget = retries.budget_ppm.map_or(f64::INFINITY, |ppm| f64::from(ppm) / 1e6);
+        let budget = retries
+            .budget_ppm
+            .map_or(f64::INFINITY, |ppm| f64::from(ppm) / 1e6);
         1.0 + f64::from(most).min(budget)
     };
     let mut times = vec![most(front)];
-    let mut line = |FleetBehind { name, scenario, caller }: &FleetBehind| {
+    let mut line = |FleetBehind {
+                        name,
+                        scenario,
+                        caller,
+                    }: &FleetBehind| {
         let own = times[*caller] * most(scenario);
         times.push(own);
         let (calls, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
@@ -48,8 +54,12 @@ pub fn loads(front: &Scenario) -> Vec<String> {
             let overload = if share >= 100.0 { " (overload)" } else { "" };
             format!("{share:.0} % of the capacity{overload}")
         };
-        let retried = (own > 1.0)
-            .then(|| format!("; if it answers errors, {own:.0} times as many: {}", load(own)));
+        let retried = (own > 1.0).then(|| {
+            format!(
+                "; if it answers errors, {own:.0} times as many: {}",
+                load(own)
+            )
+        });
         format!(
             "{name}: {} with {} slots, {calls:.0} calls/s, {}{}",
             number::counted(scenario.configured_count().into(), "server"),
@@ -59,21 +69,34 @@ pub fn loads(front: &Scenario) -> Vec<String> {
         )
     };
     let warning = |fleet| crowd(front, fleet).map(|text| format!("  warning: {text}"));
-    let lines = front.behind.iter().flat_map(|fleet| [Some(line(fleet)), warning(fleet)]);
+    let lines = front
+        .behind
+        .iter()
+        .flat_map(|fleet| [Some(line(fleet)), warning(fleet)]);
     lines.flatten().collect()
 }
 
 /// Whether the pools of its callers may open more connections together than a fleet accepts.
 fn crowd(front: &Scenario, fleet: &FleetBehind) -> Option<String> {
-    let caller = fleet.caller.checked_sub(1).map(|place| &front.behind[place]);
+    let caller = fleet
+        .caller
+        .checked_sub(1)
+        .map(|place| &front.behind[place]);
     let calling = caller.map_or(front, |caller| &caller.scenario);
     let key = |fleet: Option<&FleetBehind>, place: usize, key: &str| {
-        let path = fleet.map_or(String::new(), |fleet| format!("fleet.{}.", name(&fleet.name)));
+        let path = fleet.map_or(String::new(), |fleet| {
+            format!("fleet.{}.", name(&fleet.name))
+        });
         format!("{path}servers.{place}.{key}")
     };
     let (mut open, mut callers, mut limits) = (0, 0, Vec::new());
     for (place, group) in calling.servers.iter().enumerate() {
-        let Some(calls) = group.conduct.calls.as_ref().filter(|it| it.fleet == fleet.name) else {
+        let Some(calls) = group
+            .conduct
+            .calls
+            .as_ref()
+            .filter(|it| it.fleet == fleet.name)
+        else {
             continue;
         };
         // Who calls keeps its slot.
@@ -87,7 +110,12 @@ fn crowd(front: &Scenario, fleet: &FleetBehind) -> Option<String> {
         let room = u64::from(group.capacity) + u64::from(group.backlog?);
         Some(u64::from(group.count) * room)
     };
-    let accepted = fleet.scenario.servers.iter().map(accepts).sum::<Option<u64>>()?;
+    let accepted = fleet
+        .scenario
+        .servers
+        .iter()
+        .map(accepts)
+        .sum::<Option<u64>>()?;
     (open > accepted).then(|| {
         format!(
             "its callers may open {open} connections together, and it accepts {accepted}. It refuses the others: lower {} to {}, or raise {} \
@@ -101,10 +129,20 @@ fn crowd(front: &Scenario, fleet: &FleetBehind) -> Option<String> {
 
 /// The faults of all fleets.
 pub fn faults(scenario: &Scenario) -> Vec<String> {
-    let behind = scenario.behind.iter().flat_map(|FleetBehind { name, scenario, .. }| {
-        scenario.describe_faults().into_iter().map(move |fault| format!("{name}: {fault}"))
-    });
-    scenario.describe_faults().into_iter().chain(behind).collect()
+    let behind = scenario
+        .behind
+        .iter()
+        .flat_map(|FleetBehind { name, scenario, .. }| {
+            scenario
+                .describe_faults()
+                .into_iter()
+                .map(move |fault| format!("{name}: {fault}"))
+        });
+    scenario
+        .describe_faults()
+        .into_iter()
+        .chain(behind)
+        .collect()
 }
 
 /// A fleet on the way of the requests of one policy.
@@ -127,11 +165,18 @@ impl Layer {
         let layer = |name: &str, caller, point: Point| {
             let count = |metric| point.mean(metric).unwrap_or(0.0);
             let attempts = count("arrived") * count("amplification") / asked.max(1.0);
-            Self { name: name.to_owned(), caller, point, attempts }
+            Self {
+                name: name.to_owned(),
+                caller,
+                point,
+                attempts,
+            }
         };
         let behind = point.scenario.behind.iter().zip(point.behind());
         let behind = behind.map(|(fleet, own)| layer(&fleet.name, Some(fleet.caller), own));
-        std::iter::once(layer(FRONT, None, point.clone())).chain(behind).collect()
+        std::iter::once(layer(FRONT, None, point.clone()))
+            .chain(behind)
+            .collect()
     }
 
     /// Whether most requests that fail do so in this way.
@@ -141,13 +186,19 @@ impl Layer {
     }
 
     fn retries(&self) -> bool {
-        self.point.mean("amplification").is_some_and(|attempts| attempts > RETRIES)
+        self.point
+            .mean("amplification")
+            .is_some_and(|attempts| attempts > RETRIES)
     }
 
     /// Attempts that its servers would get without any retry.
     fn calls(&self, front: &Scenario) -> f64 {
         let asked = front.arrivals_per_s();
-        if asked > 0.0 { self.point.scenario.arrivals_per_s() / asked } else { 1.0 }
+        if asked > 0.0 {
+            self.point.scenario.arrivals_per_s() / asked
+        } else {
+            1.0
+        }
     }
 
     /// How long it waits for an answer of a server.
@@ -188,9 +239,13 @@ pub fn broken(point: &Point) -> Option<String> {
 
 /// Whether calls fail because the pools of its servers are full.
 fn pool(layer: &Layer) -> Option<String> {
-    let Scenario { servers, faults, .. } = &*layer.point.scenario;
+    let Scenario {
+        servers, faults, ..
+    } = &*layer.point.scenario;
     let is_error = |fault: &Fault| matches!(fault.kind, FaultKind::FailFast { .. });
-    let mut calls = servers.iter().filter_map(|group| group.conduct.calls.as_ref());
+    let mut calls = servers
+        .iter()
+        .filter_map(|group| group.conduct.calls.as_ref());
     let CallsConfig { fleet, limit, .. } = calls.find(|c| c.when_full == WhenBusy::Fail)?;
     (layer.fails_by("failed") && !faults.iter().any(is_error)).then_some(())?;
     Some(format!(
@@ -221,13 +276,16 @@ fn lonely(layers: &[Layer], number: usize) -> Option<String> {
 fn storm(layers: &[Layer], number: usize, front: &Scenario) -> Option<String> {
     let times = layers[number].attempts / layers[number].calls(front);
     let way = successors(Some(number), |at| layers[*at].caller);
-    let retry: Vec<String> =
-        way.filter(|at| layers[*at].retries()).map(|at| format!("`{}`", layers[at].name)).collect();
+    let retry: Vec<String> = way
+        .filter(|at| layers[*at].retries())
+        .map(|at| format!("`{}`", layers[at].name))
+        .collect();
     let (who, help) = match &retry[..] {
         [] => return None,
-        [one] if layers[number].caller.is_none() => {
-            (format!("{one} retries"), "a retry budget, or fewer retries of clients, limit that")
-        }
+        [one] if layers[number].caller.is_none() => (
+            format!("{one} retries"),
+            "a retry budget, or fewer retries of clients, limit that",
+        ),
         [one] => (format!("{one} retries"), "a retry budget limits that"),
         all => (
             format!("{} retry", listed(all)),
@@ -242,10 +300,20 @@ fn storm(layers: &[Layer], number: usize, front: &Scenario) -> Option<String> {
 fn waiting(layers: &[Layer], number: usize) -> Option<String> {
     let own = &layers[number];
     let mean = |metric| own.point.mean(metric).unwrap_or(0.0);
-    let ServerGroup { service, speed, conduct, .. } = &own.point.scenario.servers[0];
-    let usual_ns = conduct.calls.as_ref().map_or(0.0, |calls| calls.each * calls.latency_ns);
-    let (held_ns, work_ns) =
-        (mean("service_ms_mean") * MILLISECOND as f64, service.mean_ns() / speed);
+    let ServerGroup {
+        service,
+        speed,
+        conduct,
+        ..
+    } = &own.point.scenario.servers[0];
+    let usual_ns = conduct
+        .calls
+        .as_ref()
+        .map_or(0.0, |calls| calls.each * calls.latency_ns);
+    let (held_ns, work_ns) = (
+        mean("service_ms_mean") * MILLISECOND as f64,
+        service.mean_ns() / speed,
+    );
     let other = layers.iter().find(|other| other.caller == Some(number))?;
     (own.fails_by("full") && HALF * held_ns > work_ns + usual_ns).then(|| {
         format!(
@@ -282,12 +350,28 @@ pub fn table(results: &Results) -> String {
     let shown =
         ["success_rate", "latency_ms_p99", "utilisation"].map(|name| metric(name).expect(name));
     let mut text = String::new();
-    for point in results.points.iter().filter(|point| !point.scenario.behind.is_empty()) {
-        let rows = Layer::all(point).into_iter().map(|Layer { name, point, attempts, .. }| {
-            let mean = |name| Some(Interval { half_width: None, ..point.estimate(name)? });
-            let cells = shown.map(|metric| number::if_known(mean(metric.name), metric.unit));
-            [name, format!("{attempts:.2}")].into_iter().chain(cells)
-        });
+    for point in results
+        .points
+        .iter()
+        .filter(|point| !point.scenario.behind.is_empty())
+    {
+        let rows = Layer::all(point).into_iter().map(
+            |Layer {
+                 name,
+                 point,
+                 attempts,
+                 ..
+             }| {
+                let mean = |name| {
+                    Some(Interval {
+                        half_width: None,
+                        ..point.estimate(name)?
+                    })
+                };
+                let cells = shown.map(|metric| number::if_known(mean(metric.name), metric.unit));
+                [name, format!("{attempts:.2}")].into_iter().chain(cells)
+            },
+        );
         let mut table = output::table(rows, 1..usize::MAX);
         let header = [&*point.policy, "attempts a request"].into_iter();
         table.set_header(header.chain(shown.map(|metric| metric.name)));

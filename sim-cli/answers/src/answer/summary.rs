@@ -42,15 +42,26 @@ pub fn text(
         + &scaling(results)
         + &measured(results)
         + &warnings(results);
-    let largest =
-        |metric: &Metric| points.iter().filter_map(|p| p.mean(metric.name)).reduce(f64::max);
+    let largest = |metric: &Metric| {
+        points
+            .iter()
+            .filter_map(|p| p.mean(metric.name))
+            .reduce(f64::max)
+    };
     let shown = match named {
-        [] if all => METRICS.iter().filter(|metric| largest(metric).is_some()).collect(),
+        [] if all => METRICS
+            .iter()
+            .filter(|metric| largest(metric).is_some())
+            .collect(),
         [] => metrics::of_run(scenario, largest),
         named => named.to_vec(),
     };
     let _ = write!(text, "\n{}", fleet::summary(scenario));
-    let _ = writeln!(text, "\n{}", table(points, &shown, zones(results)).trim_fmt());
+    let _ = writeln!(
+        text,
+        "\n{}",
+        table(points, &shown, zones(results)).trim_fmt()
+    );
     text += &layers::table(results);
     if results.replications() > 1 {
         text.push_str("± is the half-width of the 95 % confidence interval of the mean.\n");
@@ -62,12 +73,22 @@ pub fn text(
         );
     }
     text.push_str(&limits::text(results, skipped));
-    let latencies = points.iter().map(|p| (p.policy.as_str(), p.latency().to_histogram()));
-    let _ = write!(text, "\n{}", chart::latencies(&latencies.collect::<Vec<_>>()));
+    let latencies = points
+        .iter()
+        .map(|p| (p.policy.as_str(), p.latency().to_histogram()));
+    let _ = write!(
+        text,
+        "\n{}",
+        chart::latencies(&latencies.collect::<Vec<_>>())
+    );
     if !checks.is_empty() {
         text.push_str("\nexpected:\n");
     }
-    text + &checks.iter().map(|check| format!("  {check}")).collect::<Vec<_>>().concat()
+    text + &checks
+        .iter()
+        .map(|check| format!("  {check}"))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 pub fn notes(results: &Results, skipped: &[SkippedLines]) -> String {
@@ -99,7 +120,11 @@ fn goal(points: &[Point]) -> Option<String> {
         let those =
             those.filter_map(|other| Some(format!("{} ({})", other.policy, in_time(other)?)));
         let those = those.collect::<Vec<_>>().join(", ");
-        if those.is_empty() { those } else { format!("; {title} {those}") }
+        if those.is_empty() {
+            those
+        } else {
+            format!("; {title} {those}")
+        }
     };
     let (does, others) = match (keeps(today), others.iter().any(keeps)) {
         (true, _) => ("keeps", those(false, "it is missed by")),
@@ -117,10 +142,17 @@ fn goal(points: &[Point]) -> Option<String> {
 fn idle(results: &Results) -> String {
     let idle = |point: &Point| {
         let is_meant = point.scenario.workload.tokens.is_some() && point.config().needs().keys;
-        let idle = point.mean("idle_servers").filter(|idle| is_meant && *idle >= 1.0)?;
+        let idle = point
+            .mean("idle_servers")
+            .filter(|idle| is_meant && *idle >= 1.0)?;
         Some(format!("{idle:.0} under {}", point.policy))
     };
-    let idle = results.points.iter().filter_map(idle).collect::<Vec<_>>().join(", ");
+    let idle = results
+        .points
+        .iter()
+        .filter_map(idle)
+        .collect::<Vec<_>>()
+        .join(", ");
     if idle.is_empty() {
         return idle;
     }
@@ -136,13 +168,29 @@ fn one(policy: &Point, judge: &Metric) -> String {
     if status != "stable" {
         let _ = write!(text, "{status}; ");
     }
-    if let Some(Interval { mean, half_width, .. }) = policy.estimate("success_rate") {
+    if let Some(Interval {
+        mean, half_width, ..
+    }) = policy.estimate("success_rate")
+    {
         let error = half_width.filter(|half| *half > 0.0).unwrap_or(1.0 - mean);
-        let _ = write!(text, "answers {} of the requests", number::percent(mean, error));
+        let _ = write!(
+            text,
+            "answers {} of the requests",
+            number::percent(mean, error)
+        );
     }
     if let Some(estimate) = policy.estimate(judge.name) {
-        let unit = if judge.unit == "ms" && !estimate.is_lower_bound { " ms" } else { "" };
-        let _ = write!(text, ", {} {}{unit}", judge.name, number::estimate(&estimate, judge.unit));
+        let unit = if judge.unit == "ms" && !estimate.is_lower_bound {
+            " ms"
+        } else {
+            ""
+        };
+        let _ = write!(
+            text,
+            ", {} {}{unit}",
+            judge.name,
+            number::estimate(&estimate, judge.unit)
+        );
     }
     text
 }
@@ -152,7 +200,10 @@ fn sessions(results: &Results) -> String {
     let line = |point: &Point| {
         let is_sticky = point.scenario.sticky.is_some();
         let moved = moves(point.mean("moves_per_session").filter(|_| is_sticky)?)?;
-        Some(format!("{}: {moved}; what the old one kept, such as a cart, is lost\n", point.policy))
+        Some(format!(
+            "{}: {moved}; what the old one kept, such as a cart, is lost\n",
+            point.policy
+        ))
     };
     results.points.iter().filter_map(line).collect()
 }
@@ -193,20 +244,29 @@ fn scaling(results: &Results) -> String {
         };
         Some(format!("{label}: the autoscaler {text}\n"))
     };
-    let scaled = results.points.iter().filter(|point| point.scenario.is_scaled());
+    let scaled = results
+        .points
+        .iter()
+        .filter(|point| point.scenario.is_scaled());
     scaled.filter_map(line).collect()
 }
 
 /// The response times of the recorded requests beside those of the simulation.
 fn measured(results: &Results) -> String {
-    let Arrivals::Trace(TraceConfig { measured_p99_ns: Some(measured_ns), .. }) =
-        &results.points[0].scenario.workload.arrivals
+    let Arrivals::Trace(TraceConfig {
+        measured_p99_ns: Some(measured_ns),
+        ..
+    }) = &results.points[0].scenario.workload.arrivals
     else {
         return String::new();
     };
     let simulated = results.points.iter().filter_map(|point| {
         let p99_ms = point.mean("latency_ms_p99")?;
-        Some(format!("{} {}", point.policy, number::rounded(p99_ms * 1e6)))
+        Some(format!(
+            "{} {}",
+            point.policy,
+            number::rounded(p99_ms * 1e6)
+        ))
     });
     let simulated: Vec<String> = simulated.collect();
     let measured = number::rounded(*measured_ns as f64);
@@ -222,16 +282,22 @@ fn causes(results: &Results) -> String {
         let broken = layers::broken(point);
         let runs: Vec<&RunResult> = point.details().collect();
         let worst = worst(&point.scenario, &runs).filter(|_| broken.is_none());
-        let time = worst.as_ref().map(|Worst { time, p99_ns, counts }| {
-            let failed = counts.failed_share();
-            let [from, to] = [time.start, time.end].map(|ns| number::rounded(ns as f64));
-            let what = if failed > 0.0 {
-                format!("{} of the requests fail", number::percent(failed, failed))
-            } else {
-                format!("p99 is {}", number::rounded(*p99_ns))
-            };
-            format!("{what} from {from} to {to}")
-        });
+        let time = worst.as_ref().map(
+            |Worst {
+                 time,
+                 p99_ns,
+                 counts,
+             }| {
+                let failed = counts.failed_share();
+                let [from, to] = [time.start, time.end].map(|ns| number::rounded(ns as f64));
+                let what = if failed > 0.0 {
+                    format!("{} of the requests fail", number::percent(failed, failed))
+                } else {
+                    format!("p99 is {}", number::rounded(*p99_ns))
+                };
+                format!("{what} from {from} to {to}")
+            },
+        );
         let why = broken.or_else(|| point.explanation(worst.as_ref().map(|worst| &worst.counts)));
         let lines: Vec<String> = time.into_iter().chain(why).collect();
         (!lines.is_empty()).then(|| format!("{}: {}\n", point.policy, lines.join("\n  ")))
@@ -240,7 +306,10 @@ fn causes(results: &Results) -> String {
 }
 
 pub fn unsettled(results: &Results) -> Vec<&str> {
-    let unsettled = results.points.iter().filter(|point| point.is_settled == Some(false));
+    let unsettled = results
+        .points
+        .iter()
+        .filter(|point| point.is_settled == Some(false));
     unsettled.map(|point| point.policy.as_str()).collect()
 }
 
@@ -263,7 +332,9 @@ fn warnings(results: &Results) -> String {
     });
     let start_ns = scenario.window().start;
     let is_over = |fault: &&Fault| {
-        fault.for_ns.is_some_and(|for_ns| fault.at_ns.saturating_add(for_ns) <= start_ns)
+        fault
+            .for_ns
+            .is_some_and(|for_ns| fault.at_ns.saturating_add(for_ns) <= start_ns)
     };
     let over = scenario.faults.iter().find(is_over).map(|fault| {
         let [at, start] = [fault.at_ns, start_ns].map(number::duration);
@@ -277,8 +348,18 @@ fn warnings(results: &Results) -> String {
 /// A restart of many servers that goes on after the end of the run.
 fn unfinished_restart(scenario: &Scenario) -> Option<String> {
     let end = |(number, fault): (usize, &Fault)| {
-        let FaultKind::Restart { every_ns, down_ns, .. } = &fault.kind else { return None };
-        let servers = fault.whom(scenario, number).1.iter().map(Range::len).sum::<usize>() as u64;
+        let FaultKind::Restart {
+            every_ns, down_ns, ..
+        } = &fault.kind
+        else {
+            return None;
+        };
+        let servers = fault
+            .whom(scenario, number)
+            .1
+            .iter()
+            .map(Range::len)
+            .sum::<usize>() as u64;
         let last_ns = every_ns.saturating_mul(servers.saturating_sub(1));
         Some(fault.at_ns.saturating_add(last_ns).saturating_add(*down_ns))
     };
@@ -298,11 +379,17 @@ fn littles_law(point: &Point) -> Option<String> {
     let window = scenario.window();
     let window_ms = (window.end - window.start) as f64 / 1e6;
     let served: u64 = point.details().map(|run| run.served).sum();
-    let sampled: u64 =
-        point.details().flat_map(|run| &run.series).map(|bin| bin.active + bin.waiting).sum();
+    let sampled: u64 = point
+        .details()
+        .flat_map(|run| &run.series)
+        .map(|bin| bin.active + bin.waiting)
+        .sum();
     // Samples that are taken with every heartbeat are not at random times.
     let is_sampled_with_heartbeats = scenario.heartbeat.is_on
-        && scenario.engine.sample_interval_ns.is_multiple_of(scenario.heartbeat.interval_ns);
+        && scenario
+            .engine
+            .sample_interval_ns
+            .is_multiple_of(scenario.heartbeat.interval_ns);
     let is_calm = scenario.is_calm() && scenario.behind.iter().all(|own| own.scenario.is_calm());
     let is_checked = is_calm
         && !is_sampled_with_heartbeats
@@ -329,23 +416,38 @@ fn zones(results: &Results) -> Vec<Vec<String>> {
         std::iter::once(name).chain(cells).collect()
     };
     let names = results.points[0].scenario.zone_names();
-    let rows = names.into_iter().take(ZONES_MAX).enumerate().flat_map(|(zone, name)| {
-        [
-            row(format!("utilisation in {name}"), "share", zone, |figures| figures.utilisation),
-            row(format!("latency_ms_mean in {name}"), "ms", zone, |f| f.latency_ms_mean),
-        ]
-    });
+    let rows = names
+        .into_iter()
+        .take(ZONES_MAX)
+        .enumerate()
+        .flat_map(|(zone, name)| {
+            [
+                row(format!("utilisation in {name}"), "share", zone, |figures| {
+                    figures.utilisation
+                }),
+                row(format!("latency_ms_mean in {name}"), "ms", zone, |f| {
+                    f.latency_ms_mean
+                }),
+            ]
+        });
     rows.collect()
 }
 
 fn table(points: &[Point], shown: &[&Metric], zones: Vec<Vec<String>>) -> Table {
     let row = |name: &str, cell: &dyn Fn(&Point) -> String| {
-        std::iter::once(name.to_owned()).chain(points.iter().map(cell)).collect::<Vec<_>>()
+        std::iter::once(name.to_owned())
+            .chain(points.iter().map(cell))
+            .collect::<Vec<_>>()
     };
     let figures = shown.iter().map(|Metric { name, unit, .. }| {
-        row(name, &|policy| cell(policy, name, unit, policy.estimate(name).as_ref()))
+        row(name, &|policy| {
+            cell(policy, name, unit, policy.estimate(name).as_ref())
+        })
     });
-    let rows = [row("verdict", &Point::status)].into_iter().chain(figures).chain(zones);
+    let rows = [row("verdict", &Point::status)]
+        .into_iter()
+        .chain(figures)
+        .chain(zones);
     let mut table = output::table(rows, 1..usize::MAX);
     table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
     table.set_header(row("", &|point| point.policy.clone()));
@@ -356,7 +458,10 @@ fn cell(point: &Point, name: &str, unit: &str, estimate: Option<&Interval>) -> S
     match estimate {
         None => "-".to_owned(),
         Some(estimate) if !point.is_steady() && needs_steady_state(name) => {
-            let mean = Interval { half_width: None, ..*estimate };
+            let mean = Interval {
+                half_width: None,
+                ..*estimate
+            };
             format!("({})", number::estimate(&mean, unit))
         }
         Some(estimate) => number::estimate(estimate, unit),

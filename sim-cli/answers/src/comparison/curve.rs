@@ -20,7 +20,10 @@ pub enum Amount {
 
 impl Amount {
     pub fn of(key: &str) -> Option<Self> {
-        let unit = KEYS.iter().find(|known| known.path == key).map_or("", |known| known.unit);
+        let unit = KEYS
+            .iter()
+            .find(|known| known.path == key)
+            .map_or("", |known| known.unit);
         match key.split('.').collect::<Vec<_>>()[..] {
             ["servers", _, "count" | "capacity"] => Some(Self::Servers),
             [TRAFFIC] | ["requests", _, "closed_loop", "clients"] => Some(Self::Load),
@@ -47,7 +50,11 @@ impl Setting<'_> {
     pub fn curve(&self) -> Option<Curve<'_>> {
         let amount = self.amount?;
         let number = |step| Alternative::number(step).map(|number| (number, step));
-        let mut steps: Vec<_> = self.alternatives.iter().map(number).collect::<Option<_>>()?;
+        let mut steps: Vec<_> = self
+            .alternatives
+            .iter()
+            .map(number)
+            .collect::<Option<_>>()?;
         steps.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         if amount == Amount::Servers {
             steps.reverse();
@@ -57,16 +64,26 @@ impl Setting<'_> {
         let is_well = |step: &&Alternative<'_>| {
             let is_stable = step.point.verdict() == Some(Verdict::Stable);
             let is_ranked = step.finding() != "not_ranked";
-            step.keeps_goal().unwrap_or(is_stable || !step.point.scenario.is_calm() && is_ranked)
+            step.keeps_goal()
+                .unwrap_or(is_stable || !step.point.scenario.is_calm() && is_ranked)
         };
         if !is_well(&steps[0]) {
-            return (!steps.iter().any(is_well)).then_some(Curve { amount, steps, kept: 0 });
+            return (!steps.iter().any(is_well)).then_some(Curve {
+                amount,
+                steps,
+                kept: 0,
+            });
         }
-        let others = steps[1..]
-            .iter()
-            .take_while(|step| step.keeps_goal().unwrap_or_else(|| step.keeps_level_of(steps[0])));
+        let others = steps[1..].iter().take_while(|step| {
+            step.keeps_goal()
+                .unwrap_or_else(|| step.keeps_level_of(steps[0]))
+        });
         let kept = 1 + others.count();
-        Some(Curve { amount, steps, kept })
+        Some(Curve {
+            amount,
+            steps,
+            kept,
+        })
     }
 }
 
@@ -74,22 +91,32 @@ impl Alternative<'_> {
     /// The number at the beginning of its name: rates have units.
     fn number(&self) -> Option<f64> {
         let is_part = |letter: char| letter.is_ascii_digit() || ".-+eE_".contains(letter);
-        let end = self.name.find(|letter| !is_part(letter)).unwrap_or(self.name.len());
+        let end = self
+            .name
+            .find(|letter| !is_part(letter))
+            .unwrap_or(self.name.len());
         self.name[..end].parse().ok()
     }
 
     pub fn misses_goal(&self) -> bool {
-        self.point.late_share().is_some_and(|late| late >= LATE_MOST)
+        self.point
+            .late_share()
+            .is_some_and(|late| late >= LATE_MOST)
     }
 
     /// `None` without a goal. A queue that grows while nothing fails would miss it in a longer run.
     pub fn keeps_goal(&self) -> Option<bool> {
         let lasts = self.point.is_steady() || !self.point.scenario.is_calm();
-        self.point.late_share().map(|_| !self.misses_goal() && lasts)
+        self.point
+            .late_share()
+            .map(|_| !self.misses_goal() && lasts)
     }
 
     fn keeps_level_of(&self, first: &Self) -> bool {
-        let means = self.estimate.zip(first.estimate).map(|(own, first)| [own.mean, first.mean]);
+        let means = self
+            .estimate
+            .zip(first.estimate)
+            .map(|(own, first)| [own.mean, first.mean]);
         let is_near = |[own, first]: [f64; 2]| (own / first - 1.0).abs() <= LEVEL_PERCENT / 100.0;
         self.finding() != "not_ranked" && self.costs.is_empty() && means.is_some_and(is_near)
     }

@@ -1,11 +1,11 @@
 //! Compares alternatives, such as policies, on the results of a scenario or a sweep.
 
-mod rule; // which alternative is best
-mod ranking; // the best alternative in each setting
 mod curve; // how much load is too much, how few servers too few
-mod text; // rankings for people
+mod ranking; // the best alternative in each setting
+mod rule; // which alternative is best
 #[cfg(test)]
 pub(crate) mod tests;
+mod text; // rankings for people
 
 pub use curve::Amount;
 pub use ranking::{Alternative, Comparison, POLICY, Setting, compare, key, tabulate};

@@ -59,7 +59,11 @@ fn keys(results: &Results) -> impl Iterator<Item = &str> + Clone {
 }
 
 fn values(point: &Point) -> impl Iterator<Item = &str> {
-    point.values.iter().chain([&point.policy]).map(String::as_str)
+    point
+        .values
+        .iter()
+        .chain([&point.policy])
+        .map(String::as_str)
 }
 
 fn value(point: &Point, key: usize) -> &str {
@@ -67,27 +71,38 @@ fn value(point: &Point, key: usize) -> &str {
 }
 
 fn varies(results: &Results, key: usize) -> bool {
-    results.points.iter().any(|point| value(point, key) != value(&results.points[0], key))
+    results
+        .points
+        .iter()
+        .any(|point| value(point, key) != value(&results.points[0], key))
 }
 
 /// The key to compare: by default the policy, or the first axis if there is one policy.
 pub fn key<'r>(results: &'r Results, by: Option<&str>) -> Result<&'r str, String> {
     let varied = || {
         let policy = results.axes.len();
-        let varied = [policy].into_iter().chain(0..policy).find(|key| varies(results, *key));
+        let varied = [policy]
+            .into_iter()
+            .chain(0..policy)
+            .find(|key| varies(results, *key));
         keys(results).nth(varied.unwrap_or(policy))
     };
     let found = by.map_or_else(varied, |by| keys(results).find(|key| *key == by));
     found.ok_or_else(|| {
         let known = keys(results).collect::<Vec<_>>().join("`, `");
-        format!("`{}` does not vary; choose `{known}`", by.unwrap_or_default())
+        format!(
+            "`{}` does not vary; choose `{known}`",
+            by.unwrap_or_default()
+        )
     })
 }
 
 /// Compares the values of a key in each setting that has two of them.
 pub fn compare<'r>(results: &'r Results, by: &str, judge: Judge) -> Result<Comparison<'r>, String> {
     let mut comparison = tabulate(results, by, judge);
-    comparison.settings.retain(|setting| setting.alternatives.len() > 1);
+    comparison
+        .settings
+        .retain(|setting| setting.alternatives.len() > 1);
     if comparison.settings.is_empty() {
         let others = keys(results).enumerate();
         let others = others.filter(|(key, name)| *name != by && varies(results, *key));
@@ -97,7 +112,9 @@ pub fn compare<'r>(results: &'r Results, by: &str, judge: Judge) -> Result<Compa
         } else {
             format!("; choose another key with --by: `{}`", others.join("`, `"))
         };
-        return Err(format!("nothing to compare: no setting has two values of `{by}`{help}"));
+        return Err(format!(
+            "nothing to compare: no setting has two values of `{by}`{help}"
+        ));
     }
     Ok(comparison)
 }
@@ -106,7 +123,9 @@ pub fn compare<'r>(results: &'r Results, by: &str, judge: Judge) -> Result<Compa
 pub fn tabulate<'r>(results: &'r Results, by: &str, judge: Judge) -> Comparison<'r> {
     let is_setting = |(key, name): &(usize, &str)| *name != by && varies(results, *key);
     let others: Vec<(usize, &str)> = keys(results).enumerate().filter(is_setting).collect();
-    let own = keys(results).position(|key| key == by).expect("a key of the results");
+    let own = keys(results)
+        .position(|key| key == by)
+        .expect("a key of the results");
     // Each with its points, in their order.
     let mut settings: Vec<(Keys, Vec<&Point>)> = Vec::new();
     for point in &results.points {
@@ -125,7 +144,13 @@ pub fn tabulate<'r>(results: &'r Results, by: &str, judge: Judge) -> Comparison<
         reserve: String::new(),
     });
     let (settings, (metric, better)) = (settings.collect(), judge);
-    Comparison { metric, better, by: by.to_owned(), same_load, settings }
+    Comparison {
+        metric,
+        better,
+        by: by.to_owned(),
+        same_load,
+        settings,
+    }
 }
 
 /// Ranks the values of the key `by` by the rule of [`super::rule`].
@@ -142,10 +167,20 @@ fn rank<'r>(by: usize, points: &[&'r Point], judge: Judge) -> Vec<Alternative<'r
         costs,
     };
     let mut alternatives: Vec<_> = points.iter().zip(costs).map(alternative).collect();
-    let Some(Ranking { best, rivals }) = ranking else { return alternatives };
+    let Some(Ranking { best, rivals }) = ranking else {
+        return alternatives;
+    };
     alternatives[best].rank = 0;
     let best_mean = alternatives[best].estimate.map_or(0.0, |best| best.mean);
-    for (rank, Rival { candidate, difference, finding }) in (1..).zip(rivals) {
+    for (
+        rank,
+        Rival {
+            candidate,
+            difference,
+            finding,
+        },
+    ) in (1..).zip(rivals)
+    {
         let percent = |found: PairedDifference| 100.0 * found.interval.mean / best_mean.abs();
         let other = &mut alternatives[candidate];
         (other.rank, other.finding, other.difference) = (rank, Some(finding), difference);
@@ -162,8 +197,11 @@ fn same_load<'p, 'r: 'p>(
     mut settings: impl Iterator<Item = &'p [&'r Point]>,
 ) -> Option<String> {
     let arrivals = |point: &Point| point.scenario.workload.arrivals.clone();
-    let differ =
-        |points: &[&Point]| points.iter().any(|other| arrivals(other) != arrivals(points[0]));
+    let differ = |points: &[&Point]| {
+        points
+            .iter()
+            .any(|other| arrivals(other) != arrivals(points[0]))
+    };
     (!by.starts_with("workload") && by != TRAFFIC && settings.any(differ))
         .then(|| base_rates(&results.inputs))?
 }
@@ -174,10 +212,15 @@ fn base_rates(inputs: &Inputs) -> Option<String> {
     let written: toml::Table = scenario.to_toml().parse().ok()?;
     let processes = written.get("workload")?.get("arrivals")?.as_table()?.iter();
     let keys = processes.flat_map(|(process, keys)| {
-        keys.as_table().into_iter().flatten().map(move |(key, value)| (process, key, value))
+        keys.as_table()
+            .into_iter()
+            .flatten()
+            .map(move |(key, value)| (process, key, value))
     });
     let rates = keys.filter_map(|(process, key, value)| {
-        let Ok(RawRate::PerSecond(rate)) = parse_rate(value.as_str()?) else { return None };
+        let Ok(RawRate::PerSecond(rate)) = parse_rate(value.as_str()?) else {
+            return None;
+        };
         let rate = (1e3 * rate).round() / 1e3;
         Some(format!("--set workload.arrivals.{process}.{key}={rate}/s"))
     });
@@ -199,8 +242,10 @@ impl Setting<'_> {
         if has_best || !self.alternatives.iter().any(pays) {
             return Vec::new();
         }
-        let most =
-            self.alternatives.iter().filter(|other| !pays(other) && other.estimate.is_some());
+        let most = self
+            .alternatives
+            .iter()
+            .filter(|other| !pays(other) && other.estimate.is_some());
         most.collect()
     }
 
@@ -215,7 +260,11 @@ impl Setting<'_> {
             other.rank == 0
                 || leads(other.finding()) && other.costs.is_empty() && !other.is_far_behind()
         };
-        self.ranked().into_iter().filter(leads).chain(self.answering_most()).collect()
+        self.ranked()
+            .into_iter()
+            .filter(leads)
+            .chain(self.answering_most())
+            .collect()
     }
 }
 
@@ -249,7 +298,9 @@ impl Alternative<'_> {
     /// Its mean is many times that of the best one, though the replications differ too much to be sure.
     pub fn is_far_behind(&self) -> bool {
         self.finding == Some(Finding::NoDifference)
-            && self.percent.is_some_and(|percent| 1.0 + percent / 100.0 > rule::FAR)
+            && self
+                .percent
+                .is_some_and(|percent| 1.0 + percent / 100.0 > rule::FAR)
     }
 
     pub const fn finding(&self) -> &'static str {

@@ -77,7 +77,11 @@ impl Cost {
     /// What a rival pays, in words, if that is more than `least`; and whether it is slight. `own` and `best` are the means.
     fn paid(&self, rival: &Rival, least: f64, [own, best]: [f64; 2]) -> Option<(String, bool)> {
         let loss = rival.difference?.interval.mean * self.better.sign();
-        let lost_by_best = if self.better == Direction::More { 1.0 - best } else { best };
+        let lost_by_best = if self.better == Direction::More {
+            1.0 - best
+        } else {
+            best
+        };
         let (least, slight, remark) = match rival.finding {
             Finding::Worse => (least, SLIGHT[0], ""),
             _ => (least.max(CHANCE * lost_by_best), SLIGHT[1], UNCERTAIN),
@@ -89,12 +93,17 @@ impl Cost {
 /// The first of these metrics that can judge.
 pub fn judge(named: &[&'static Metric]) -> Judge {
     let mut judges = named.iter().copied().chain(metric(METRIC));
-    judges.find_map(|metric| Some((metric, metric.better?))).expect("less latency is better")
+    judges
+        .find_map(|metric| Some((metric, metric.better?)))
+        .expect("less latency is better")
 }
 
 /// The same for these results.
 pub fn judge_of(results: &Results, named: &[&'static Metric]) -> Judge {
-    let own = results.points.first().and_then(|point| metric(usual(&point.scenario)));
+    let own = results
+        .points
+        .first()
+        .and_then(|point| metric(usual(&point.scenario)));
     judge(&named.iter().copied().chain(own).collect::<Vec<_>>())
 }
 
@@ -134,13 +143,25 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
     let mut may_lead: Vec<bool> = points.iter().map(has_value).collect();
     let mut paid = vec![Vec::new(); points.len()];
     let all = vec![true; points.len()];
-    for cost in COSTS.iter().filter(|cost| judge.name.starts_with(cost.judges)) {
+    for cost in COSTS
+        .iter()
+        .filter(|cost| judge.name.starts_with(cost.judges))
+    {
         let mean = |i: usize| points[i].mean(cost.metric).unwrap_or(f64::NAN);
         let mut texts = vec![None; points.len()];
-        for (is_ranked, least) in [(&is_steady, cost.least), (&all, cost.least.max(UNSTEADY_LEAST))]
-        {
-            let found = ranking(cost.better, 0.0, &candidates(cost.metric, is_ranked, &may_lead));
-            for (best, rival) in found.iter().flat_map(|f| f.rivals.iter().map(|r| (f.best, r))) {
+        for (is_ranked, least) in [
+            (&is_steady, cost.least),
+            (&all, cost.least.max(UNSTEADY_LEAST)),
+        ] {
+            let found = ranking(
+                cost.better,
+                0.0,
+                &candidates(cost.metric, is_ranked, &may_lead),
+            );
+            for (best, rival) in found
+                .iter()
+                .flat_map(|f| f.rivals.iter().map(|r| (f.best, r)))
+            {
                 let text = cost.paid(rival, least, [rival.candidate, best].map(mean));
                 texts[rival.candidate] = text.or(texts[rival.candidate].take());
             }
@@ -152,16 +173,33 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
     }
     if judge.unit == "ms" {
         let time = |i: usize| points[i].mean(judge.name).filter(|_| is_steady[i]);
-        let free = (0..points.len()).filter(|i| may_lead[*i]).filter_map(time).reduce(f64::min);
+        let free = (0..points.len())
+            .filter(|i| may_lead[*i])
+            .filter_map(time)
+            .reduce(f64::min);
         for (i, costs) in paid.iter().enumerate() {
-            let is_far_better = time(i).zip(free).is_some_and(|(own, free)| FAR * own < free);
+            let is_far_better = time(i)
+                .zip(free)
+                .is_some_and(|(own, free)| FAR * own < free);
             may_lead[i] |= is_far_better && costs.iter().all(|(_, is_slight)| *is_slight);
         }
     }
-    let resolution = if judge.name.contains("latency_ms_p") { PERCENTILE_STEP } else { 0.0 };
-    let ranking = ranking(better, resolution, &candidates(judge.name, &is_steady, &may_lead));
+    let resolution = if judge.name.contains("latency_ms_p") {
+        PERCENTILE_STEP
+    } else {
+        0.0
+    };
+    let ranking = ranking(
+        better,
+        resolution,
+        &candidates(judge.name, &is_steady, &may_lead),
+    );
     let words = |costs: Vec<(String, bool)>| {
-        costs.into_iter().map(|(text, _)| text).collect::<Vec<_>>().join(" and ")
+        costs
+            .into_iter()
+            .map(|(text, _)| text)
+            .collect::<Vec<_>>()
+            .join(" and ")
     };
     (ranking, paid.into_iter().map(words).collect())
 }
@@ -180,14 +218,24 @@ mod tests {
             ("latency_ms_p99", [99.0, 99.0, 99.0], SOME, ""),
             ("latency_ms_p99", [92.0, 92.1, 92.2], SOME, FEWER),
             // Within the confidence interval: lost in one of three runs.
-            ("latency_ms_p99", [99.0, 99.0, 9.0], SOME, "answers 69 % instead of 99 % (uncertain)"),
+            (
+                "latency_ms_p99",
+                [99.0, 99.0, 9.0],
+                SOME,
+                "answers 69 % instead of 99 % (uncertain)",
+            ),
             // Not 100 but 102 of 10 000 are lost, in some runs less.
             ("latency_ms_p99", [98.9, 99.1, 98.94], SOME, ""),
             // Less than one request in ten thousand.
             ("latency_ms_p99", [98.995, 98.995, 98.995], SOME, ""),
             ("control_bytes_per_s", [92.0, 92.1, 92.2], SOME, FEWER),
             ("detection_ms_mean", [99.0, 99.0, 99.0], [0.0; 3], ""),
-            ("detection_ms_mean", [99.0, 99.0, 99.0], SOME, "gives 8 false alarms instead of 0"),
+            (
+                "detection_ms_mean",
+                [99.0, 99.0, 99.0],
+                SOME,
+                "gives 8 false alarms instead of 0",
+            ),
             (
                 "detection_ms_mean",
                 [92.0, 92.1, 92.2],
@@ -209,11 +257,17 @@ mod tests {
                 example("random", &[], &values.each_ref().map(|values| &values[..]))
             };
             let points = [
-                runs(answered.map(|percent| percent / 100.0), alarms, [9.0, 9.1, 9.2]),
+                runs(
+                    answered.map(|percent| percent / 100.0),
+                    alarms,
+                    [9.0, 9.1, 9.2],
+                ),
                 runs([0.99; 3], [0.0; 3], [10.0, 10.1, 10.2]),
             ];
-            let found =
-                rank(judge_named(judge, &Scenario::default()).expect(judge), &points.each_ref());
+            let found = rank(
+                judge_named(judge, &Scenario::default()).expect(judge),
+                &points.each_ref(),
+            );
             let (found, costs) = (found.0.expect("a best one"), found.1);
             assert_eq!(
                 (found.best, &costs[0][..]),
@@ -241,7 +295,11 @@ mod tests {
                     ("ok", 0.5),
                 ];
                 // Half of the requests of an overload are answered.
-                let given = if load > 1.0 { &values[..] } else { &values[..2] };
+                let given = if load > 1.0 {
+                    &values[..]
+                } else {
+                    &values[..2]
+                };
                 example("random", &[], &[given; 3])
             };
             let points = [point(answered[0], 0.5), point(answered[1], 2.0)];
@@ -258,7 +316,10 @@ mod tests {
         for (named, expected) in [
             ("", METRIC),
             ("utilisation", METRIC),
-            ("utilisation detection_ms_mean success_rate", "detection_ms_mean"),
+            (
+                "utilisation detection_ms_mean success_rate",
+                "detection_ms_mean",
+            ),
         ] {
             let named: Vec<_> = named.split(' ').filter_map(metric).collect();
             assert_eq!(judge(&named).0.name, expected);

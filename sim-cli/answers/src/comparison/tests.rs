@@ -22,11 +22,20 @@ pub fn example(policy: &str, values: &[&str], runs: &[&[(&str, f64)]]) -> Point 
     let run = |(replication, given): (u32, &&[(&str, f64)])| {
         let mut metrics = vec![None; METRICS.len()];
         for (name, value) in *given {
-            metrics[METRICS.iter().position(|metric| metric.name == *name).expect(name)] =
-                Some(*value);
+            metrics[METRICS
+                .iter()
+                .position(|metric| metric.name == *name)
+                .expect(name)] = Some(*value);
         }
-        let outcome = Ok(Figures { metrics, ..Figures::default() });
-        Run { replication, outcome, details: None }
+        let outcome = Ok(Figures {
+            metrics,
+            ..Figures::default()
+        });
+        Run {
+            replication,
+            outcome,
+            details: None,
+        }
     };
     Point {
         values: values.iter().map(|value| (*value).to_owned()).collect(),
@@ -38,17 +47,28 @@ pub fn example(policy: &str, values: &[&str], runs: &[&[(&str, f64)]]) -> Point 
 /// The results in a table with axes, `policy`, and metrics. Runs without a success rate have failed.
 fn results(table: &str) -> Results {
     let mut reader = csv::Reader::from_reader(table.as_bytes());
-    let header: Vec<String> =
-        reader.headers().expect("a header").iter().map(str::to_owned).collect();
-    let policy = header.iter().position(|name| name == "policy").expect("policies");
+    let header: Vec<String> = reader
+        .headers()
+        .expect("a header")
+        .iter()
+        .map(str::to_owned)
+        .collect();
+    let policy = header
+        .iter()
+        .position(|name| name == "policy")
+        .expect("policies");
     let axes = header[..policy].to_vec();
-    let mut results = Results { axes, ..Results::default() };
+    let mut results = Results {
+        axes,
+        ..Results::default()
+    };
     for row in reader.records() {
         let row = row.expect("a row");
         let values: Vec<&str> = (0..policy).map(|axis| &row[axis]).collect();
         let known = (policy + 1..row.len()).filter(|column| !row[*column].is_empty());
-        let metrics: Vec<(&str, f64)> =
-            known.map(|i| (&*header[i], row[i].parse().expect("a number"))).collect();
+        let metrics: Vec<(&str, f64)> = known
+            .map(|i| (&*header[i], row[i].parse().expect("a number")))
+            .collect();
         let mut point = example(&row[policy], &values, &[&metrics]);
         if metrics.is_empty() {
             point.runs[0].outcome = Err("it failed".to_owned());
@@ -66,7 +86,10 @@ fn results(table: &str) -> Results {
 
 fn compared<'r>(results: &'r Results, by: Option<&str>, judges: &[Judge]) -> Vec<Comparison<'r>> {
     let by = key(results, by).expect("a key");
-    judges.iter().map(|judge| compare(results, by, *judge).expect("a comparison")).collect()
+    judges
+        .iter()
+        .map(|judge| compare(results, by, *judge).expect("a comparison"))
+        .collect()
 }
 
 #[test]
@@ -87,8 +110,10 @@ fn json_holds_the_same() {
     let results = results(RUNS);
     let judges = ["latency_ms_p99", "success_rate"]
         .map(|name| judge_named(name, &Scenario::default()).expect(name));
-    let objects: Vec<Value> =
-        compared(&results, None, &judges).iter().map(Comparison::json).collect();
+    let objects: Vec<Value> = compared(&results, None, &judges)
+        .iter()
+        .map(Comparison::json)
+        .collect();
     let [latency, success] = [0, 1].map(|metric| &objects[metric]["settings"][0]);
     assert_eq!(latency["leaders"], serde_json::json!(["fast", "twin"]));
     let reduction = latency["alternatives"][0]["variance_reduction"].as_f64();
@@ -96,9 +121,15 @@ fn json_holds_the_same() {
     // A success rate is meaningful without a steady state too.
     let detection = [latency, success].map(|setting| {
         let alternatives = setting["alternatives"].as_array().expect("a list");
-        alternatives.iter().map(|found| found["finding"].clone()).collect::<Vec<_>>()
+        alternatives
+            .iter()
+            .map(|found| found["finding"].clone())
+            .collect::<Vec<_>>()
     });
-    assert_eq!(detection[0], ["worse", "best", "no_difference", "not_ranked", "costly"]);
+    assert_eq!(
+        detection[0],
+        ["worse", "best", "no_difference", "not_ranked", "costly"]
+    );
     assert_eq!(detection[1][4], "worse");
     assert_eq!(success["leaders"].as_array().map(Vec::len), Some(4));
 }
@@ -145,19 +176,47 @@ fn a_far_better_time_outranks_a_slight_loss() {
             [0.997, 0.997, 0.1],
             "a is best; b is probably faster (-95.5 %), but answers",
         ),
-        (SLOW, [900; 3], [0.97; 3], "a is best; b is probably faster (-95.5 %), but answers"),
-        (SLOW, [9_000; 3], [0.995; 3], "a is best; b is probably faster (-55.0 %), but answers"),
-        ([900; 3], SLOW, [0.995; 3], "a is best; b is probably slower (+2122.2 %), and answers"),
-        (SLOW, [19_000; 3], [0.995; 3], "a is best; b is as fast, but answers"),
+        (
+            SLOW,
+            [900; 3],
+            [0.97; 3],
+            "a is best; b is probably faster (-95.5 %), but answers",
+        ),
+        (
+            SLOW,
+            [9_000; 3],
+            [0.995; 3],
+            "a is best; b is probably faster (-55.0 %), but answers",
+        ),
+        (
+            [900; 3],
+            SLOW,
+            [0.995; 3],
+            "a is best; b is probably slower (+2122.2 %), and answers",
+        ),
+        (
+            SLOW,
+            [19_000; 3],
+            [0.995; 3],
+            "a is best; b is as fast, but answers",
+        ),
     ] {
         let a = a.map(|ms| format!("a,0.997,{ms}\n")).concat();
-        let b = [0, 1, 2].map(|run| format!("b,{},{}\n", answered[run], b[run])).concat();
+        let b = [0, 1, 2]
+            .map(|run| format!("b,{},{}\n", answered[run], b[run]))
+            .concat();
         let results = results(&format!("policy,success_rate,latency_ms_p99\n{a}{b}"));
         let comparison = &compared(&results, None, &[judge(&[])])[0];
         let text = comparison.text(0, false);
-        assert!(text.starts_with(&format!("latency_ms_p99: {expected}")), "{text}");
+        assert!(
+            text.starts_with(&format!("latency_ms_p99: {expected}")),
+            "{text}"
+        );
         let leaders = comparison.settings[0].leaders();
-        assert!(leaders.len() == 1 && expected.starts_with(&leaders[0].name), "{text}");
+        assert!(
+            leaders.len() == 1 && expected.starts_with(&leaders[0].name),
+            "{text}"
+        );
     }
 }
 
@@ -175,17 +234,28 @@ fn a_goal_says_how_many() {
             [20, 50, 100, 200],
             "keeps the goal up to requests.0.closed_loop.clients = 50: 163; 100, 200 miss the goal of 500 ms",
         ),
-        ("nodes.count", [1, 2, 3, 4], "; 3, 4 miss the goal of 500 ms"),
+        (
+            "nodes.count",
+            [1, 2, 3, 4],
+            "; 3, 4 miss the goal of 500 ms",
+        ),
     ] {
-        let rows = values.iter().zip(["100,36", "100,163", "90,1259", "50,3589"]);
+        let rows = values
+            .iter()
+            .zip(["100,36", "100,163", "90,1259", "50,3589"]);
         let rows = rows.map(|(value, figures)| format!("{value},a,100,100,{figures}\n"));
         let rows = rows.collect::<Vec<_>>().concat();
-        let mut results =
-            results(&format!("{key},policy,arrived,ok,goodput_per_s,latency_ms_p99\n{rows}"));
+        let mut results = results(&format!(
+            "{key},policy,arrived,ok,goodput_per_s,latency_ms_p99\n{rows}"
+        ));
         for point in &mut results.points {
             let scenario = Arc::make_mut(&mut point.scenario);
             scenario.warmup_ns = 0;
-            scenario.workload.goals.get_or_insert_default().first_token_ns = Some(500_000_000);
+            scenario
+                .workload
+                .goals
+                .get_or_insert_default()
+                .first_token_ns = Some(500_000_000);
         }
         let text = compared(&results, Some(key), &[judge(&[])])[0].text(0, false);
         assert!(text.contains(expected), "{text}");

@@ -26,13 +26,17 @@ pub const LEGEND: &str = "± is the half-width of the 95 % confidence interval. 
 impl Comparison<'_> {
     /// The answer first, then that in each of at most `most` settings, with its table if `with_tables`.
     pub fn text(&self, most: usize, with_tables: bool) -> String {
-        let Self { metric, settings, .. } = self;
+        let Self {
+            metric, settings, ..
+        } = self;
         let sentences: Vec<String> = settings.iter().map(|other| self.sentence(other)).collect();
         let is_same = settings.len() > 1 && sentences.iter().all(|other| *other == sentences[0]);
         let answer = match &settings[..] {
             [setting] => setting.place() + &sentences[0],
             settings if is_same => format!("in {}: {}", all(settings.len()), sentences[0]),
-            settings => self.limits(settings).unwrap_or_else(|| tally(&self.axis(), settings)),
+            settings => self
+                .limits(settings)
+                .unwrap_or_else(|| tally(&self.axis(), settings)),
         };
         let same_load = self.same_load.as_ref().map_or_else(String::new, |options| {
             format!(
@@ -49,23 +53,38 @@ impl Comparison<'_> {
             }
         }
         if settings.len() > most && !is_same {
-            let _ = writeln!(text, "  ... {} more: see `lbsim compare`", settings.len() - most);
+            let _ = writeln!(
+                text,
+                "  ... {} more: see `lbsim compare`",
+                settings.len() - most
+            );
         }
         text
     }
 
     /// How many servers are enough when some fail, for each setting in which that is known.
     pub fn reserves(&self) -> String {
-        let known = self.settings.iter().filter(|setting| !setting.reserve.is_empty());
+        let known = self
+            .settings
+            .iter()
+            .filter(|setting| !setting.reserve.is_empty());
         let line = |setting: &Setting<'_>| {
-            format!("{}{}\n", setting.place(), setting.reserve.trim_start_matches("; "))
+            format!(
+                "{}{}\n",
+                setting.place(),
+                setting.reserve.trim_start_matches("; ")
+            )
         };
         known.map(line).collect()
     }
 
     /// What stands before the name of an alternative: `servers.0.count = `, nothing before a policy.
     fn axis(&self) -> String {
-        if self.by == POLICY { String::new() } else { format!("{} = ", self.by) }
+        if self.by == POLICY {
+            String::new()
+        } else {
+            format!("{} = ", self.by)
+        }
     }
 
     /// The best alternative of a setting, and what is to be said of the others.
@@ -76,10 +95,14 @@ impl Comparison<'_> {
         let ranked = setting.ranked();
         let those = |finding: &str, text: &dyn Fn(&Alternative<'_>) -> String| {
             let found = ranked.iter().filter(|other| other.finding() == finding);
-            let texts = found.map(|other| text(other)).filter(|text| !text.is_empty());
+            let texts = found
+                .map(|other| text(other))
+                .filter(|text| !text.is_empty());
             let mut texts: Vec<String> = texts.collect();
             // The first policy is today's: a list that is cut off still names it.
-            let today = ranked.iter().find(|other| self.by == POLICY && other.point.index == 0);
+            let today = ranked
+                .iter()
+                .find(|other| self.by == POLICY && other.point.index == 0);
             let place = today.and_then(|today| texts.iter().position(|own| *own == text(today)));
             if let Some(place) = place.filter(|place| *place >= LISTED_MOST) {
                 texts.swap(LISTED_MOST - 1, place);
@@ -88,7 +111,11 @@ impl Comparison<'_> {
         };
         let name = |other: &Alternative<'_>| other.name.clone();
         let near = |other: &Alternative<'_>| {
-            if other.is_far_behind() { String::new() } else { name(other) }
+            if other.is_far_behind() {
+                String::new()
+            } else {
+                name(other)
+            }
         };
         let best = those("best", &|other| self.axis() + &other.name);
         let equal = those("no_difference", &near);
@@ -97,10 +124,14 @@ impl Comparison<'_> {
             None => format!("{} (unknown)", other.name),
         };
         let not_ranked = those("not_ranked", &not_ranked);
-        let is_uncertain =
-            ranked.iter().any(|other| other.costs.contains(UNCERTAIN) || other.is_far_behind());
-        let undecided =
-            if is_uncertain { "; more replications decide what is uncertain" } else { "" };
+        let is_uncertain = ranked
+            .iter()
+            .any(|other| other.costs.contains(UNCERTAIN) || other.is_far_behind());
+        let undecided = if is_uncertain {
+            "; more replications decide what is uncertain"
+        } else {
+            ""
+        };
         if best.is_empty() {
             return self.nobody_best(setting, &not_ranked) + undecided;
         }
@@ -130,16 +161,24 @@ impl Comparison<'_> {
         };
         let costly = |other: &Alternative<'_>| {
             let (name, better, costs) = (&other.name, self.better_by(other), &other.costs);
-            let is_behind =
-                other.percent.is_some_and(|own| own * self.better.sign() > ALIKE_PERCENT);
-            format!("{name} is {better}, {} {costs}", if is_behind { "and" } else { "but" })
+            let is_behind = other
+                .percent
+                .is_some_and(|own| own * self.better.sign() > ALIKE_PERCENT);
+            format!(
+                "{name} is {better}, {} {costs}",
+                if is_behind { "and" } else { "but" }
+            )
         };
         let worse = |other: &Alternative<'_>| match (percent(other.percent), &other.costs[..]) {
             (percent, "") => other.name.clone() + &percent,
             (percent, costs) => format!("{}{percent} and {costs}", other.name),
         };
         let pays = |other: &Alternative<'_>| {
-            if other.costs.is_empty() { String::new() } else { worse(other) }
+            if other.costs.is_empty() {
+                String::new()
+            } else {
+                worse(other)
+            }
         };
         for (title, others) in [
             ("", those("no_difference", &far)),
@@ -148,7 +187,12 @@ impl Comparison<'_> {
             ("worse: ", those("worse", &worse)),
             ("not ranked: ", not_ranked),
             // Of policies a run says it first.
-            ("", missing(&ranked).filter(|_| self.by != POLICY).unwrap_or_default()),
+            (
+                "",
+                missing(&ranked)
+                    .filter(|_| self.by != POLICY)
+                    .unwrap_or_default(),
+            ),
         ] {
             if !others.is_empty() {
                 let _ = write!(text, "; {title}{others}");
@@ -163,7 +207,11 @@ impl Comparison<'_> {
         let limits = settings.iter().map(|setting| {
             let Curve { steps, kept, .. } = setting.curve()?;
             let last = steps[..kept].last().map(|last| &*last.name);
-            Some(format!("{} ({})", last.unwrap_or("none"), setting.place().trim_end_matches(": ")))
+            Some(format!(
+                "{} ({})",
+                last.unwrap_or("none"),
+                setting.place().trim_end_matches(": ")
+            ))
         });
         let limits: Vec<String> = limits.collect::<Option<_>>()?;
         let what = if is_load && settings[0].alternatives[0].keeps_goal().is_some() {
@@ -177,7 +225,14 @@ impl Comparison<'_> {
     }
 
     /// How far the level of the easiest value goes.
-    fn level(&self, Curve { amount, steps, kept }: &Curve<'_>) -> String {
+    fn level(
+        &self,
+        Curve {
+            amount,
+            steps,
+            kept,
+        }: &Curve<'_>,
+    ) -> String {
         let is_load = *amount == Amount::Load;
         let (axis, unit) = (self.axis(), self.metric.unit);
         let value = |step: &Alternative<'_>| {
@@ -202,15 +257,28 @@ impl Comparison<'_> {
                 let busy = busy(last).map_or_else(String::new, |busy| format!(" ({busy})"));
                 format!("stays at {} up to {axis}{}{busy}", value(first), last.name)
             }
-            _ => format!("{axis}{} is enough {}: {}", last.name, holds(first), value(last)),
+            _ => format!(
+                "{axis}{} is enough {}: {}",
+                last.name,
+                holds(first),
+                value(last)
+            ),
         };
         let other = "; another policy may keep the goal: `lbsim run` compares them";
-        let other = if first.misses_goal() && first.point.is_steady() { other } else { "" };
+        let other = if first.misses_goal() && first.point.is_steady() {
+            other
+        } else {
+            ""
+        };
         let missing = missing(&steps[*kept..]).filter(|_| *kept > 0);
         let missing = missing.map_or_else(String::new, |missing| missing + ": ");
         match steps.get(*kept) {
             Some(next) => {
-                format!("{level}; {missing}with {} it is {}{other}", next.name, value(next))
+                format!(
+                    "{level}; {missing}with {} it is {}{other}",
+                    next.name,
+                    value(next)
+                )
             }
             None if is_load => level + ", the most that was tried",
             None => level + ", and fewer were not tried",
@@ -219,11 +287,21 @@ impl Comparison<'_> {
 
     /// Who answers most requests, where nobody can be called best.
     fn nobody_best(&self, setting: &Setting<'_>, not_ranked: &str) -> String {
-        let pays = setting.alternatives.iter().filter(|other| !other.costs.is_empty());
-        let pays = pays.map(|other| format!("{} {}", other.name, other.costs)).collect::<Vec<_>>();
+        let pays = setting
+            .alternatives
+            .iter()
+            .filter(|other| !other.costs.is_empty());
+        let pays = pays
+            .map(|other| format!("{} {}", other.name, other.costs))
+            .collect::<Vec<_>>();
         let pays = listed(&pays);
         let most = setting.answering_most();
-        let names = listed(&most.iter().map(|other| other.name.clone()).collect::<Vec<_>>());
+        let names = listed(
+            &most
+                .iter()
+                .map(|other| other.name.clone())
+                .collect::<Vec<_>>(),
+        );
         let (axis, metric) = (self.axis(), self.metric.name);
         match most.len() {
             0 if pays.is_empty() => format!("no alternative can be ranked: {not_ranked}"),
@@ -251,7 +329,9 @@ impl Comparison<'_> {
         };
         // Beside a mean of 0 there is no percentage.
         let is_alike = |found: Interval| {
-            other.percent.map_or(found.mean == 0.0, |percent| percent.abs() <= ALIKE_PERCENT)
+            other
+                .percent
+                .map_or(found.mean == 0.0, |percent| percent.abs() <= ALIKE_PERCENT)
         };
         match interval {
             Some(found) if is_better(found) => word(found).to_owned() + &percent(other.percent),
@@ -266,7 +346,10 @@ impl Comparison<'_> {
 impl Setting<'_> {
     /// `heartbeat.interval = 20ms: `
     fn place(&self) -> String {
-        let keys = self.keys.iter().map(|(key, value)| format!("{key} = {value}"));
+        let keys = self
+            .keys
+            .iter()
+            .map(|(key, value)| format!("{key} = {value}"));
         let keys = keys.collect::<Vec<_>>().join(", ");
         if keys.is_empty() { keys } else { keys + ": " }
     }
@@ -283,7 +366,9 @@ fn percent(percent: Option<f64>) -> String {
 
 fn table(unit: &str, setting: &Setting<'_>) -> String {
     let row = |other: &Alternative<'_>, text: String| {
-        let texts = std::iter::once(text).chain(remarks(other)).filter(|text| !text.is_empty());
+        let texts = std::iter::once(text)
+            .chain(remarks(other))
+            .filter(|text| !text.is_empty());
         [
             format!("   {}", other.name),
             number::if_known(other.estimate, unit),
@@ -292,7 +377,10 @@ fn table(unit: &str, setting: &Setting<'_>) -> String {
     };
     if let Some(Curve { steps, .. }) = setting.curve() {
         let mean = |step: &Alternative<'_>| step.estimate.map_or(0.0, |estimate| estimate.mean);
-        let highest = steps.iter().map(|step| mean(step)).fold(f64::MIN_POSITIVE, f64::max);
+        let highest = steps
+            .iter()
+            .map(|step| mean(step))
+            .fold(f64::MIN_POSITIVE, f64::max);
         let bar = |step| "█".repeat((BAR * mean(step) / highest).round() as usize);
         let rows = steps.iter().map(|step| {
             let [name, estimate, remarks] = row(step, busy(step).unwrap_or_default());
@@ -317,7 +405,9 @@ fn missing(alternatives: &[&Alternative<'_>]) -> Option<String> {
     let names: Vec<String> = missing.clone().map(|other| other.name.clone()).collect();
     let goals = unique(missing.map(|other| {
         let goals = other.point.scenario.workload.goals?;
-        goals.first_token_ns.filter(|_| goals.token_gap_ns.is_none())
+        goals
+            .first_token_ns
+            .filter(|_| goals.token_gap_ns.is_none())
     }));
     let goal = match goals[..] {
         [] => return None,
@@ -334,7 +424,11 @@ fn missing(alternatives: &[&Alternative<'_>]) -> Option<String> {
 /// Under which condition a number is enough.
 fn holds(alternative: &Alternative<'_>) -> &'static str {
     let is_calm = alternative.point.scenario.is_calm();
-    if is_calm { "while nothing fails" } else { "with these faults" }
+    if is_calm {
+        "while nothing fails"
+    } else {
+        "with these faults"
+    }
 }
 
 /// `98 % busy`, `database 98 % busy`: how little room is left in the fullest fleet.
@@ -343,32 +437,54 @@ fn busy(Alternative { point, .. }: &Alternative<'_>) -> Option<String> {
     let busiest = by_fleet.max_by(|(_, a), (_, b)| a.partial_cmp(b).unwrap_or(Ordering::Equal));
     // Slots say nothing where memory is the limit.
     let (fleet, busy) = busiest.filter(|_| point.scenario.workload.tokens.is_none())?;
-    let whose = fleet.checked_sub(1).map(|place| point.scenario.behind[place].name.clone() + " ");
-    Some(format!("{}{:.0} % busy", whose.unwrap_or_default(), 100.0 * busy?))
+    let whose = fleet
+        .checked_sub(1)
+        .map(|place| point.scenario.behind[place].name.clone() + " ");
+    Some(format!(
+        "{}{:.0} % busy",
+        whose.unwrap_or_default(),
+        100.0 * busy?
+    ))
 }
 
 /// What is to be known of an alternative beside the metric.
 fn remarks(alternative: &Alternative<'_>) -> Vec<String> {
     let Alternative { point, costs, .. } = alternative;
-    let unsteady = point.verdict().filter(|verdict| *verdict != Verdict::Stable);
+    let unsteady = point
+        .verdict()
+        .filter(|verdict| *verdict != Verdict::Stable);
     let failed = Some(point.failed() as u64).filter(|failed| *failed > 0);
     let costs = Some(costs.clone()).filter(|costs| !costs.is_empty());
     let failed = failed.map(|failed| format!("{} failed", number::counted(failed, "run")));
-    let late = point.late_share().filter(|_| alternative.misses_goal() && point.is_steady());
+    let late = point
+        .late_share()
+        .filter(|_| alternative.misses_goal() && point.is_steady());
     let late = late.map(|late| format!("{:.0} % miss the goal", 100.0 * late));
     let unsteady = unsteady.map(|verdict| verdict.to_string());
-    [costs, unsteady, late, failed].into_iter().flatten().collect()
+    [costs, unsteady, late, failed]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn all(settings: usize) -> String {
-    if settings == 2 { "both settings".to_owned() } else { format!("all {settings} settings") }
+    if settings == 2 {
+        "both settings".to_owned()
+    } else {
+        format!("all {settings} settings")
+    }
 }
 
 /// `a and b are best in 3 of 4 settings, c in 1`; `axis` stands before the first name.
 fn tally(axis: &str, settings: &[Setting<'_>]) -> String {
     let leaders: Vec<_> = settings.iter().flat_map(Setting::leaders).collect();
     let names = unique(leaders.iter().map(|leader| leader.name.as_str())).into_iter();
-    let count = |name| (name, leaders.iter().filter(|leader| leader.name == name).count());
+    let count = |name| {
+        (
+            name,
+            leaders.iter().filter(|leader| leader.name == name).count(),
+        )
+    };
     let mut counts: Vec<(&str, usize)> = names.map(count).collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let total = settings.len();
@@ -421,8 +537,14 @@ mod tests {
     #[test]
     fn those_that_are_best_as_often_stand_together() {
         for (settings, expected) in [
-            (&["ab", "ab"][..], "p = a and b are best in both settings; where several are best"),
-            (&["ab", "ab", "abc"], "p = a and b are best in all 3 settings, c in 1; where"),
+            (
+                &["ab", "ab"][..],
+                "p = a and b are best in both settings; where several are best",
+            ),
+            (
+                &["ab", "ab", "abc"],
+                "p = a and b are best in all 3 settings, c in 1; where",
+            ),
             (&["a", "a", "b"], "p = a is best in 2 of 3 settings, b in 1"),
         ] {
             let mut points = Vec::new();
@@ -436,10 +558,17 @@ mod tests {
                 }
             }
             let axes = ["n", "p"].map(str::to_owned).to_vec();
-            let results = Results { axes, points, ..Results::default() };
+            let results = Results {
+                axes,
+                points,
+                ..Results::default()
+            };
             let compared = compare(&results, "p", judge(&[])).expect("a comparison");
             let text = compared.text(0, false);
-            assert!(text.starts_with(&format!("latency_ms_p99: {expected}")), "{text}");
+            assert!(
+                text.starts_with(&format!("latency_ms_p99: {expected}")),
+                "{text}"
+            );
         }
     }
 }

@@ -42,7 +42,9 @@ impl Difference {
 
     /// `Greater`: the new fleet does worse. `None`: only one of them has this accident.
     pub fn order(&self) -> Option<Ordering> {
-        let [Some(old), Some(new)] = &self.points else { return None };
+        let [Some(old), Some(new)] = &self.points else {
+            return None;
+        };
         let by_figures = || match failed(new) - failed(old) {
             more if more.abs() > FAILED_DECIDES => more.total_cmp(&0.0),
             _ => is_worse(old, new).cmp(&is_worse(new, old)),
@@ -53,10 +55,18 @@ impl Difference {
 
 /// All accidents of two fleets. The objective is that of the new one, or else that of the old one.
 pub fn against([old, new]: [&Fleet<'_>; 2]) -> Result<(Objective, Vec<Difference>), Failure> {
-    let of_new = new.accidents.iter().map(|own| [old.counterpart(own), Some(own.clone())]);
-    let of_old = old.accidents.iter().map(|own| [Some(own.clone()), new.counterpart(own)]);
+    let of_new = new
+        .accidents
+        .iter()
+        .map(|own| [old.counterpart(own), Some(own.clone())]);
+    let of_old = old
+        .accidents
+        .iter()
+        .map(|own| [Some(own.clone()), new.counterpart(own)]);
     let is_missing = |pair: &[Option<Accident>; 2]| {
-        pair[1].as_ref().is_none_or(|found| new.accidents.iter().all(|own| own.name != found.name))
+        pair[1]
+            .as_ref()
+            .is_none_or(|found| new.accidents.iter().all(|own| own.name != found.name))
     };
     let mut pairs: Vec<[Option<Accident>; 2]> = of_new.chain(of_old.filter(is_missing)).collect();
     for pair in &mut pairs {
@@ -66,7 +76,12 @@ pub fn against([old, new]: [&Fleet<'_>; 2]) -> Result<(Objective, Vec<Difference
             new.lasts_ns = old.lasts_ns;
         }
     }
-    let own = |side: usize| pairs.iter().filter_map(|pair| pair[side].clone()).collect::<Vec<_>>();
+    let own = |side: usize| {
+        pairs
+            .iter()
+            .filter_map(|pair| pair[side].clone())
+            .collect::<Vec<_>>()
+    };
     let (mut objective, mut before) = as_it_is(old, &own(0), None)?;
     if !new.scenario.objective.is_empty() {
         objective = Objective::new(&new.scenario.objective, &before[0].points[0]);
@@ -77,13 +92,22 @@ pub fn against([old, new]: [&Fleet<'_>; 2]) -> Result<(Objective, Vec<Difference
     let difference = |pair: &[Option<Accident>; 2]| {
         let [before, after] =
             [0, 1].map(|side| pair[side].as_ref().and_then(|_| rows[side].next()));
-        let name = after.as_ref().or(before.as_ref()).map(|row| row.accident.name.clone());
+        let name = after
+            .as_ref()
+            .or(before.as_ref())
+            .map(|row| row.accident.name.clone());
         let accident = name.unwrap_or_default();
         let points = [before, after].map(|row| row.map(|mut row: Row| row.points.remove(0)));
-        let marks =
-            points.each_ref().map(|point| point.as_ref().map(|point| objective.mark(point)));
+        let marks = points
+            .each_ref()
+            .map(|point| point.as_ref().map(|point| objective.mark(point)));
         let must_hold = new.scenario.drill.must.contains(&accident);
-        Difference { accident, points, marks, must_hold }
+        Difference {
+            accident,
+            points,
+            marks,
+            must_hold,
+        }
     };
     let found = pairs.iter().map(difference).collect();
     Ok((objective, found))

@@ -32,7 +32,9 @@ impl Guess {
     pub fn otherwise(&self, row: &Row) -> Option<Accident> {
         let (_, settings) = self.otherwise.as_ref().filter(|_| (self.matters)(row))?;
         let mut accident = row.accident.clone();
-        let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
+        let settings = settings
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), value.clone()));
         accident.settings.extend(settings);
         Some(accident)
     }
@@ -45,7 +47,12 @@ fn may_swallow_more(row: &Row) -> bool {
     let is_quick = |fault: &Fault| {
         matches!(
             fault.kind,
-            Crash { silent: false, vanish: false, .. } | FailFast { .. } | Restart { .. }
+            Crash {
+                silent: false,
+                vanish: false,
+                ..
+            } | FailFast { .. }
+                | Restart { .. }
         )
     };
     let today = &row.points[0];
@@ -55,22 +62,44 @@ fn may_swallow_more(row: &Row) -> bool {
 }
 
 pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
-    let Scenario { network, nodes, servers, guessed, workload, .. } = &fleet.scenario;
-    let of_load = fleet.scenario.guesses_of_load().into_iter().map(|guess| Guess {
-        text: guess.to_string(),
-        key: "",
-        ask: Some(guess.ask.clone()),
-        otherwise: guess.key.starts_with("servers.0.service.").then(|| {
-            let slots = servers[0].capacity.saturating_mul(2).to_string();
-            let settings =
-                vec![("servers.0.speed", "0.5".to_owned()), ("servers.0.capacity", slots)];
-            ("with twice the time and twice the slots".to_owned(), settings)
-        }),
-        matters: ALWAYS,
-    });
+    let Scenario {
+        network,
+        nodes,
+        servers,
+        guessed,
+        workload,
+        ..
+    } = &fleet.scenario;
+    let of_load = fleet
+        .scenario
+        .guesses_of_load()
+        .into_iter()
+        .map(|guess| Guess {
+            text: guess.to_string(),
+            key: "",
+            ask: Some(guess.ask.clone()),
+            otherwise: guess.key.starts_with("servers.0.service.").then(|| {
+                let slots = servers[0].capacity.saturating_mul(2).to_string();
+                let settings = vec![
+                    ("servers.0.speed", "0.5".to_owned()),
+                    ("servers.0.capacity", slots),
+                ];
+                (
+                    "with twice the time and twice the slots".to_owned(),
+                    settings,
+                )
+            }),
+            matters: ALWAYS,
+        });
     let mut found: Vec<Guess> = of_load.collect();
     let mut add = |text: String, key, otherwise, matters| {
-        found.push(Guess { text, key, ask: None, otherwise, matters });
+        found.push(Guess {
+            text,
+            key,
+            ask: None,
+            otherwise,
+            matters,
+        });
     };
     if !fleet.scenario.is_calm() {
         let text = "the faults of the file are left out here: `[[drill.accidents]]` takes them";
@@ -78,30 +107,51 @@ pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
     }
     let is_stated = |key: &str| fleet.tree.has(key) && guessed.iter().all(|guess| guess.key != key);
     if fleet.scenario.policies.len() > 1 || !is_stated("policy") {
-        add(format!("today's policy is `{}`", fleet.today.line), "policy", None, ALWAYS);
+        add(
+            format!("today's policy is `{}`", fleet.today.line),
+            "policy",
+            None,
+            ALWAYS,
+        );
     }
     match &workload.arrivals {
         Arrivals::Burst { .. } => {
-            add("the burst of requests in the file is left out here".to_owned(), "", None, ALWAYS);
+            add(
+                "the burst of requests in the file is left out here".to_owned(),
+                "",
+                None,
+                ALWAYS,
+            );
         }
         Arrivals::Trace(trace) if !trace.states_tokens() => {
-            let rate = trace.stated_rate().map(|rate| format!(", {} a second", count(rate)));
+            let rate = trace
+                .stated_rate()
+                .map(|rate| format!(", {} a second", count(rate)));
             let text = "requests come at random, at the mean rate of the recorded ones";
-            let text = format!("{text}{}: at their peak there are more", rate.unwrap_or_default());
+            let text = format!(
+                "{text}{}: at their peak there are more",
+                rate.unwrap_or_default()
+            );
             add(text, "", None, ALWAYS);
         }
         _ => {}
     }
     if !fleet.tree.has("network") {
         let text = "a request needs";
-        let text = format!("{text} {} to a server and back", rounded(network.round_trip_ns()));
+        let text = format!(
+            "{text} {} to a server and back",
+            rounded(network.round_trip_ns())
+        );
         let delay = "{ constant.mean = \"100us\" }".to_owned();
         let delays = ["network.node_server", "network.server_node"].map(|key| (key, delay.clone()));
         let otherwise = Some(("with 200 µs".to_owned(), delays.to_vec()));
         add(text, "network", otherwise, may_swallow_more);
     }
     let zones = |count: &dyn Fn(&str) -> u64| {
-        let zones = nodes.by_zone.iter().map(|(zone, _)| format!("{zone:?} = {}", count(zone)));
+        let zones = nodes
+            .by_zone
+            .iter()
+            .map(|(zone, _)| format!("{zone:?} = {}", count(zone)));
         format!("{{ {} }}", zones.collect::<Vec<_>>().join(", "))
     };
     if !is_stated("nodes.count") {
@@ -109,9 +159,16 @@ pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
         let by_zone = nodes.by_zone.len().max(1) as u32;
         let other = if nodes.count == by_zone { 3 } else { 1 };
         let is_one = nodes.by_zone.is_empty();
-        let value = if is_one { other.to_string() } else { zones(&|_| other.into()) };
+        let value = if is_one {
+            other.to_string()
+        } else {
+            zones(&|_| other.into())
+        };
         let text = counted(nodes.count.into(), "load balancer");
-        let otherwise = (format!("with {}", other * by_zone), vec![("nodes.count", value)]);
+        let otherwise = (
+            format!("with {}", other * by_zone),
+            vec![("nodes.count", value)],
+        );
         add(text, "nodes.count", Some(otherwise), ALWAYS);
     }
     let is_by_version = matches!(fleet.scenario.balancer(0).zones, ZoneRule::Weights(_));
@@ -120,16 +177,28 @@ pub fn guesses(fleet: &Fleet<'_>) -> Vec<Guess> {
         let servers = |zone: &str| of_servers.iter().filter(|own| **own == zone).count() as u64;
         let text = "as many requests enter in each zone".to_owned();
         let what = "with shares like those of the servers".to_owned();
-        add(text, "nodes.traffic", Some((what, vec![("nodes.traffic", zones(&servers))])), ALWAYS);
+        add(
+            text,
+            "nodes.traffic",
+            Some((what, vec![("nodes.traffic", zones(&servers))])),
+            ALWAYS,
+        );
     }
     if nodes.count > 1 && !fleet.tree.has("nodes.failover_delay") {
         let after = rounded(nodes.failover_delay_ns as f64);
         let text = "who uses a load balancer that dies gets another one after";
         let settings = vec![("nodes.failover_delay", "\"100ms\"".to_owned())];
         let otherwise = Some(("after 100 ms".to_owned(), settings));
-        add(format!("{text} {after}"), "nodes.failover_delay", otherwise, |row| {
-            row.accident.kinds().any(|kind| matches!(kind, FaultKind::NodeCrash { .. }))
-        });
+        add(
+            format!("{text} {after}"),
+            "nodes.failover_delay",
+            otherwise,
+            |row| {
+                row.accident
+                    .kinds()
+                    .any(|kind| matches!(kind, FaultKind::NodeCrash { .. }))
+            },
+        );
     }
     found
 }

@@ -60,7 +60,8 @@ impl Line {
     /// The values that the user has to fill in before this line can be used.
     pub fn placeholders(&self) -> impl Iterator<Item = Placeholder> {
         let all = [Placeholder::HealthCheckPath, Placeholder::ContainerPort];
-        all.into_iter().filter(|placeholder| self.text.contains(placeholder.token()))
+        all.into_iter()
+            .filter(|placeholder| self.text.contains(placeholder.token()))
     }
 }
 
@@ -144,7 +145,12 @@ pub struct Change {
 impl Change {
     pub fn new(lines: Vec<Line>, settings: Table) -> Self {
         let texts: Vec<&str> = lines.iter().map(|line| &*line.text).collect();
-        Self { line: texts.join("  +  "), lines, settings, ..Self::default() }
+        Self {
+            line: texts.join("  +  "),
+            lines,
+            settings,
+            ..Self::default()
+        }
     }
 
     /// The same of the load balancers of a fleet behind, whose settings stand at this path.
@@ -182,27 +188,40 @@ impl Change {
         }
         let mut both = self.clone();
         lay(&mut both.settings, other.settings.clone());
-        let (shared, added): (Vec<&Line>, Vec<&Line>) =
-            other.lines.iter().partition(|line| self.lines.contains(line));
+        let (shared, added): (Vec<&Line>, Vec<&Line>) = other
+            .lines
+            .iter()
+            .partition(|line| self.lines.contains(line));
         if shared.is_empty() {
             both.line.extend(["  +  ", &other.line]);
         } else {
-            both.line.extend(added.iter().flat_map(|line| ["  +  ", &line.text]));
+            both.line
+                .extend(added.iter().flat_map(|line| ["  +  ", &line.text]));
         }
         both.lines.extend(added.into_iter().cloned());
-        both.risks.extend(other.risks.iter().filter(|risk| !self.risks.contains(risk)).cloned());
+        both.risks.extend(
+            other
+                .risks
+                .iter()
+                .filter(|risk| !self.risks.contains(risk))
+                .cloned(),
+        );
         both.hazard = self.hazard.or(other.hazard);
         Some(both)
     }
 
     /// Whether the change retries requests that a server may already have processed.
     pub fn replays_requests(&self) -> bool {
-        self.risks.iter().any(|risk| matches!(risk, Risk::Retries { .. }))
+        self.risks
+            .iter()
+            .any(|risk| matches!(risk, Risk::Retries { .. }))
     }
 
     /// As it is for a fleet; `None` if it raises a limit that this does not have, or that is higher there.
     fn fitted(mut self, scenario: &Scenario) -> Option<Self> {
-        let ServerGroup { autoscale, by_zone, .. } = &scenario.servers[0];
+        let ServerGroup {
+            autoscale, by_zone, ..
+        } = &scenario.servers[0];
         let doubles = at(&self.settings, "servers.0.count").is_some();
         // Twice the servers are twice those of each zone.
         for (zone, count) in by_zone.iter().filter(|_| doubles) {
@@ -210,7 +229,10 @@ impl Change {
             set(&mut self.settings, &key, &(2 * count).to_string());
         }
         let limits = [
-            ("max_connections", scenario.balancer(0).health.max_connections),
+            (
+                "max_connections",
+                scenario.balancer(0).health.max_connections,
+            ),
             ("servers.0.autoscale.max", autoscale.map(|own| own.max)),
         ];
         let raises = |(key, today): (&str, Option<u32>)| {
@@ -232,7 +254,10 @@ impl Change {
     }
 
     pub fn of<'c>(&'c self, today: &'c str) -> &'c str {
-        self.settings.get("of").and_then(Value::as_str).unwrap_or(today)
+        self.settings
+            .get("of")
+            .and_then(Value::as_str)
+            .unwrap_or(today)
     }
 
     /// For sentences: of long lines only what stands before the first brace.
@@ -265,20 +290,35 @@ pub fn are_pods(system: &str, group: &ServerGroup) -> bool {
 
 /// Where the lines for a system stand in the table.
 pub fn section<'s>(system: &'s str, group: &ServerGroup) -> &'s str {
-    if system == "nginx" && are_pods(system, group) { "ingress_nginx" } else { system }
+    if system == "nginx" && are_pods(system, group) {
+        "ingress_nginx"
+    } else {
+        system
+    }
 }
 
 /// All entries of a section of `changes.toml`, for a fleet with this number of servers.
 pub fn entries(section: &str, servers: u32) -> Vec<Entry> {
     let twice = servers.saturating_mul(2).to_string();
     let mut entries = Vec::new();
-    for (spot, place) in CHANGES.get(section).and_then(Value::as_table).into_iter().flatten() {
+    for (spot, place) in CHANGES
+        .get(section)
+        .and_then(Value::as_table)
+        .into_iter()
+        .flatten()
+    {
         let text_of = |key: &str| place.get(key).and_then(Value::as_str).unwrap_or_default();
         let changes = place.as_table().into_iter().flatten();
         for (text, value) in changes.filter_map(|(text, value)| Some((text, value.as_table()?))) {
             let value = value.to_string().replace(&format!("\"{TWICE}\""), &twice);
-            let Declaration { needs, with, guard, measured_load, place, settings } =
-                toml::from_str(&value).expect("changes.toml is valid");
+            let Declaration {
+                needs,
+                with,
+                guard,
+                measured_load,
+                place,
+                settings,
+            } = toml::from_str(&value).expect("changes.toml is valid");
             let line = |text: &str| Line {
                 text: text.replace(TWICE, &twice),
                 place: place.as_deref().unwrap_or(text_of("where")).to_owned(),
@@ -286,7 +326,13 @@ pub fn entries(section: &str, servers: u32) -> Vec<Entry> {
                 path: text_of("path").to_owned(),
             };
             let change = Change::new(text.lines().map(line).collect(), settings);
-            entries.push(Entry { change, needs, with, guard, measured_load });
+            entries.push(Entry {
+                change,
+                needs,
+                with,
+                guard,
+                measured_load,
+            });
         }
     }
     entries
@@ -298,7 +344,12 @@ pub fn changes(section: &str, tier: &Scenario, has_dependencies: bool) -> Vec<Ch
     let holds = |condition: &Condition| condition.holds(tier, has_dependencies);
     let mut entries = entries(section, tier.servers[0].count);
     // A change that lacks only HTTP stays, so that the drill can say why it is not recommended.
-    entries.retain(|entry| entry.needs.iter().all(|need| holds(need) || *need == Condition::Http));
+    entries.retain(|entry| {
+        entry
+            .needs
+            .iter()
+            .all(|need| holds(need) || *need == Condition::Http)
+    });
     let assess = |entry: &Entry| {
         let companions = entry.with.iter();
         let companions =
@@ -323,14 +374,23 @@ pub fn changes(section: &str, tier: &Scenario, has_dependencies: bool) -> Vec<Ch
 
 /// The value of a key in a table or in one of those in it.
 fn find<'t>(table: &'t Table, key: &str) -> Option<&'t Value> {
-    let below = || table.values().filter_map(Value::as_table).find_map(|table| find(table, key));
+    let below = || {
+        table
+            .values()
+            .filter_map(Value::as_table)
+            .find_map(|table| find(table, key))
+    };
     table.get(key).or_else(below)
 }
 
 /// The dotted keys of a table with their values.
 pub fn flatten(path: &str, table: &Table, found: &mut Vec<(String, String)>) {
     for (key, value) in table {
-        let key = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+        let key = if path.is_empty() {
+            key.clone()
+        } else {
+            format!("{path}.{key}")
+        };
         match value {
             Value::Table(table) if !table.is_empty() => flatten(&key, table, found),
             value => found.push((key, value.to_string())),

@@ -109,8 +109,13 @@ impl Search<'_> {
         if let Some(unknown) = unknown(scenario, group).or(is_sick.then_some(Unknown::Sick)) {
             return Ok(Err(unknown));
         }
-        let sizing =
-            Sizing { search: self, policy, change, group, counts: counts(scenario, group) };
+        let sizing = Sizing {
+            search: self,
+            policy,
+            change,
+            group,
+            counts: counts(scenario, group),
+        };
         let (place, too_few) = sizing.least(rows)?;
         let own = scenario.configured_count();
         let found = |place: usize, point| Found {
@@ -120,11 +125,19 @@ impl Search<'_> {
         let mut enough = None;
         if let Some(count) = sizing.counts.get(place) {
             let runs = calm.runs.len() as u32;
-            let point = sizing.points(&[&rows[0].accident], *count, None, runs)?.pop().flatten();
+            let point = sizing
+                .points(&[&rows[0].accident], *count, None, runs)?
+                .pop()
+                .flatten();
             enough = point.map(|point| found(place, point));
         }
         let too_few = too_few.map(|(accident, point)| (accident, found(place - 1, point)));
-        Ok(Ok(Fewest { own, enough, too_few, mean_ms: calm.mean(MEAN) }))
+        Ok(Ok(Fewest {
+            own,
+            enough,
+            too_few,
+            mean_ms: calm.mean(MEAN),
+        }))
     }
 }
 
@@ -132,18 +145,25 @@ impl Search<'_> {
 /// are not enough, it is not for want of servers.
 fn counts(scenario: &Scenario, group: usize) -> Vec<u32> {
     let own = &scenario.servers[group];
-    let step = (own.count / EXACT).max(1).next_multiple_of(own.by_zone.len().max(1) as u32);
+    let step = (own.count / EXACT)
+        .max(1)
+        .next_multiple_of(own.by_zone.len().max(1) as u32);
     let all = scenario.configured_count();
     let busy_with = |count: u32| {
         let mut other = scenario.clone();
         other.servers[group].count = count;
         GROWTH * busy(&other)
     };
-    let counts = (own.count % step..).step_by(step as usize).filter(|count| *count >= step);
+    let counts = (own.count % step..)
+        .step_by(step as usize)
+        .filter(|count| *count >= step);
     let mut counts = counts.skip_while(|count| 2 * (all - own.count + count) < all);
     let mut found = Vec::new();
     // A fleet behind may limit what any number can do.
-    for count in counts.by_ref().take_while(|count| *count <= own.count + all) {
+    for count in counts
+        .by_ref()
+        .take_while(|count| *count <= own.count + all)
+    {
         let is_closed = scenario.workload.closed_loop.is_some();
         let is_last = count > own.count && busy_with(count) <= busy(scenario).min(BUSY_MOST);
         if is_closed || busy_with(count) <= BUSY_MOST {
@@ -153,7 +173,11 @@ fn counts(scenario: &Scenario, group: usize) -> Vec<u32> {
             break;
         }
     }
-    if found.is_empty() { vec![own.count + all] } else { found }
+    if found.is_empty() {
+        vec![own.count + all]
+    } else {
+        found
+    }
 }
 
 impl Sizing<'_> {
@@ -162,12 +186,17 @@ impl Sizing<'_> {
         let Search { objective, .. } = self.search;
         let (mut place, mut too_few, mut passed) = (0, None, 0);
         let strain = |row: &&Row| objective.strain(&row.points[self.policy]);
-        let sound = rows.iter().filter(|row| !self.search.breaks(&row.points[self.policy]));
+        let sound = rows
+            .iter()
+            .filter(|row| !self.search.breaks(&row.points[self.policy]));
         if let Some(row) = sound.max_by(|a, b| strain(a).total_cmp(&strain(b)))
             && let Some((refuted, point)) =
                 self.highest_refuted(row, 0, self.counts.len() / 2, 1)?
         {
-            (place, too_few) = (refuted + 1, point.map(|point| (row.accident.name.clone(), point)));
+            (place, too_few) = (
+                refuted + 1,
+                point.map(|point| (row.accident.name.clone(), point)),
+            );
         }
         let mut open: Vec<&Row> = rows.iter().collect();
         for seed in 1.. {
@@ -183,7 +212,10 @@ impl Sizing<'_> {
             let is_open = |own: &&(&Row, Option<Point>)| {
                 self.search.replications() > ONE
                     || !survives(own)
-                    || own.1.as_ref().is_some_and(|point| objective.is_close(point))
+                    || own
+                        .1
+                        .as_ref()
+                        .is_some_and(|point| objective.is_close(point))
             };
             open.extend(suspects.iter().filter(is_open).map(|(row, _)| *row));
             suspects.retain(|own| !survives(own));
@@ -217,7 +249,9 @@ impl Sizing<'_> {
         let Self { search, counts, .. } = self;
         let runs = search.replications() + 1;
         let with = |count: u32| -> Result<Option<Point>, Failure> {
-            Ok(self.points(&[&row.accident], count, Some(seed), runs)?.remove(0))
+            Ok(self
+                .points(&[&row.accident], count, Some(seed), runs)?
+                .remove(0))
         };
         // What more servers show too is not for want of them: it is chance, or what hurts today hurts more with more traffic.
         let hurts = search.breaks(&row.points[self.policy]);
@@ -264,20 +298,33 @@ impl Sizing<'_> {
         let all: Vec<_> = accidents.iter().map(named).collect();
         let possible: Vec<_> = all.iter().flatten().cloned().collect();
         let simulate = self.search.fleet.simulate;
-        let points = if possible.is_empty() { Vec::new() } else { simulate(possible)?.points };
+        let points = if possible.is_empty() {
+            Vec::new()
+        } else {
+            simulate(possible)?.points
+        };
         let mut points = points.into_iter();
-        Ok(all.into_iter().map(|own| own.and_then(|_| points.next())).collect())
+        Ok(all
+            .into_iter()
+            .map(|own| own.and_then(|_| points.next()))
+            .collect())
     }
 
     /// Whether a point is as good as that of today, or as another one.
     fn survives(&self, row: &Row, point: Option<&Point>, other: Option<&Point>) -> bool {
-        let (today, Some(point)) = (&row.points[self.policy], point) else { return false };
+        let (today, Some(point)) = (&row.points[self.policy], point) else {
+            return false;
+        };
         let answers = |point: &Point| point.mean("goodput_per_s").unwrap_or(0.0);
         let needed = other.map_or(growth(&row.accident) * answers(today), answers);
         let is_throttled = point.scenario.workload.closed_loop.is_some()
             && !self.search.breaks(today)
             && answers(point) < THROUGHPUT * needed;
-        !is_throttled && self.search.objective.is_as_good(point, other.unwrap_or(today), today)
+        !is_throttled
+            && self
+                .search
+                .objective
+                .is_as_good(point, other.unwrap_or(today), today)
     }
 
     /// An accident with so many servers in the group. It hits as many servers as today.
@@ -289,13 +336,24 @@ impl Sizing<'_> {
             |servers: u32| (u64::from(servers) * u64::from(count)).div_ceil(own.count.into());
         let zones = own.by_zone.iter().scan(0, |before, (zone, servers)| {
             *before += servers;
-            Some(format!("{zone:?} = {}", part(*before) - part(*before - servers)))
+            Some(format!(
+                "{zone:?} = {}",
+                part(*before) - part(*before - servers)
+            ))
         });
         let zones = zones.collect::<Vec<_>>().join(", ");
-        let count = if zones.is_empty() { count.to_string() } else { format!("{{ {zones} }}") };
+        let count = if zones.is_empty() {
+            count.to_string()
+        } else {
+            format!("{{ {zones} }}")
+        };
         let mut accident = accident.clone();
-        accident.settings.insert(0, (format!("servers.{}.count", self.group), count));
-        fleet.scenario(&accident, std::slice::from_ref(self.change)).ok()
+        accident
+            .settings
+            .insert(0, (format!("servers.{}.count", self.group), count));
+        fleet
+            .scenario(&accident, std::slice::from_ref(self.change))
+            .ok()
     }
 }
 

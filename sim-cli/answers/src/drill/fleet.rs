@@ -87,17 +87,26 @@ impl<'a> Fleet<'a> {
             checks.and_then(|checks| checks.get("kind")?.as_str()) == Some("request")
         };
         let checks = scenario.balancer(0).health.health_checks;
-        let system = scenario.policies[0].system().map_or(LBSIM, |(system, _)| system.name);
+        let system = scenario.policies[0]
+            .system()
+            .map_or(LBSIM, |(system, _)| system.name);
         let asks = checks.is_some_and(|checks| checks.are_requests())
             || entries(system, 1).iter().any(|entry| asks(&entry.change));
-        let stretch = if longer.is_finite() { (longer.ceil() as u64).clamp(1, 1_000) } else { 1 };
+        let stretch = if longer.is_finite() {
+            (longer.ceil() as u64).clamp(1, 1_000)
+        } else {
+            1
+        };
         let mut fleet = Self {
             read,
             simulate,
             accidents: Vec::new(),
             overrides: overrides.to_vec(),
             tree,
-            today: Change { line: today.to_owned(), ..Change::default() },
+            today: Change {
+                line: today.to_owned(),
+                ..Change::default()
+            },
             own: own.unwrap_or_default(),
             stretch,
             asks,
@@ -128,7 +137,11 @@ impl<'a> Fleet<'a> {
     /// An accident of the usual length.
     pub fn accident(&self, faults: Vec<Table>, traffic: f64) -> Accident {
         let calm = Accident::calm(ACCIDENT_S as Nanos * SECOND);
-        self.lasting(Accident { faults, traffic, ..calm })
+        self.lasting(Accident {
+            faults,
+            traffic,
+            ..calm
+        })
     }
 
     fn possible(&self) -> Checked<Vec<Accident>> {
@@ -136,10 +149,14 @@ impl<'a> Fleet<'a> {
         self.scenario(&Accident::calm(SECOND), today)?;
         let words = self.words();
         let mut found: Vec<(Accident, Scenario)> = Vec::new();
-        let usual = ACCIDENTS.iter().filter(|usual| self.instead_of(usual).is_none());
+        let usual = ACCIDENTS
+            .iter()
+            .filter(|usual| self.instead_of(usual).is_none());
         let usual = usual.flat_map(|accident| self.in_fleets(accident, &words));
         for accident in usual {
-            let Ok(scenario) = self.scenario(&accident, today) else { continue };
+            let Ok(scenario) = self.scenario(&accident, today) else {
+                continue;
+            };
             // In a small fleet a tenth of the servers is one.
             let is_new = |(_, other): &(_, Scenario)| *other != scenario;
             if !takes_all(&scenario) && found.iter().all(is_new) {
@@ -154,7 +171,10 @@ impl<'a> Fleet<'a> {
             let wrong = match &accident.fleet {
                 _ if of_others => vec![ConfigError::new("name", "is the name of another accident")],
                 Some(fleet) if !is_there(fleet) => {
-                    vec![ConfigError::new("fleet", format!("there is no [fleet.{fleet}]"))]
+                    vec![ConfigError::new(
+                        "fleet",
+                        format!("there is no [fleet.{fleet}]"),
+                    )]
                 }
                 _ => self.scenario(accident, today).err().unwrap_or_default(),
             };
@@ -172,7 +192,11 @@ impl<'a> Fleet<'a> {
     /// The file's own accident with the name of a usual one.
     fn instead_of(&self, usual: &Accident) -> Option<&Accident> {
         let is_calm = usual.name == ACCIDENTS[0].name;
-        self.scenario.drill.accidents.iter().find(|own| own.name == usual.name && !is_calm)
+        self.scenario
+            .drill
+            .accidents
+            .iter()
+            .find(|own| own.name == usual.name && !is_calm)
     }
 
     /// An accident as it is here, or in each of the fleets behind; nothing if that cannot happen.
@@ -182,7 +206,13 @@ impl<'a> Fleet<'a> {
         }
         // Only servers in front can be twice as many.
         let servers = &self.scenario.servers[0];
-        let calls = |name: &str| servers.conduct.calls.as_ref().is_some_and(|c| c.fleet == name);
+        let calls = |name: &str| {
+            servers
+                .conduct
+                .calls
+                .as_ref()
+                .is_some_and(|c| c.fleet == name)
+        };
         let filled = |FleetBehind { name, scenario, .. }: &FleetBehind| {
             let count = scenario.configured_count();
             let twice = calls(name).then(|| (2 * servers.count).to_string());
@@ -209,7 +239,11 @@ impl<'a> Fleet<'a> {
                 // An ALB runs its own health checks and ignores the readiness probe.
                 let applies =
                     |change: &Change| system != "aws_alb" || !change.sets("health_checks");
-                all.extend(changes("pods", scenario, has_fleets).into_iter().filter(applies));
+                all.extend(
+                    changes("pods", scenario, has_fleets)
+                        .into_iter()
+                        .filter(applies),
+                );
             }
             all
         };
@@ -232,14 +266,22 @@ impl<'a> Fleet<'a> {
         };
         let mut front = of_system(&self.scenario, self.system);
         front.extend(pool(&self.scenario));
-        for line in front.iter_mut().flat_map(|change| &mut change.lines).filter(|_| has_fleets) {
+        for line in front
+            .iter_mut()
+            .flat_map(|change| &mut change.lines)
+            .filter(|_| has_fleets)
+        {
             line.place = format!("for `{FRONT}`, {}", line.place);
         }
         let fleets: Vec<(Vec<Change>, bool)> = std::iter::once((front, retries(&self.scenario)))
             .chain(self.scenario.behind.iter().map(behind))
             .collect();
         let together = together(&fleets);
-        fleets.into_iter().flat_map(|(own, _)| own).chain(together).collect()
+        fleets
+            .into_iter()
+            .flat_map(|(own, _)| own)
+            .chain(together)
+            .collect()
     }
 
     /// An accident of another fleet, as it is here; `None`: that cannot happen.
@@ -260,23 +302,36 @@ impl<'a> Fleet<'a> {
             }
             None => other.clone(),
         };
-        let scenario = self.scenario(&own, std::slice::from_ref(&self.today)).ok()?;
+        let scenario = self
+            .scenario(&own, std::slice::from_ref(&self.today))
+            .ok()?;
         (!takes_all(&scenario)).then_some(own)
     }
 
     /// An error of an accident of the user, where the file has that.
     fn of_accident(&self, number: usize, error: ConfigError) -> ConfigError {
-        let accidents = self.tree.get("drill").and_then(|drill| drill.get("accidents"));
+        let accidents = self
+            .tree
+            .get("drill")
+            .and_then(|drill| drill.get("accidents"));
         let node = accidents.and_then(|accidents| match &accidents.value {
             document::Value::List(nodes) => nodes.get(number),
             _ => None,
         });
-        let place = node.map(|node| &node.place).filter(|place| place.text == document::Text::File);
+        let place = node
+            .map(|node| &node.place)
+            .filter(|place| place.text == document::Text::File);
         let key = format!("drill.accidents.{number}: {}", error.key);
         match place {
             Some(place) => {
                 let span = Some(place.span.clone());
-                ConfigError { key, origin: Origin::File, span, found: None, ..error }
+                ConfigError {
+                    key,
+                    origin: Origin::File,
+                    span,
+                    found: None,
+                    ..error
+                }
             }
             None => ConfigError { key, ..error },
         }
@@ -297,7 +352,9 @@ impl<'a> Fleet<'a> {
         let p99_ns = if drawn.workload.tokens.is_some() {
             Some(drawn.service_ns_mean() as Nanos)
         } else {
-            drawn.unqueued(&drawn.servers[0]).and_then(|latencies| latencies.quantile_ns(0.99))
+            drawn
+                .unqueued(&drawn.servers[0])
+                .and_then(|latencies| latencies.quantile_ns(0.99))
         };
         let first = &self.scenario.servers[0];
         let (calls, readers) = (first.conduct.calls.as_ref(), self.scenario.prefill_servers);
@@ -306,23 +363,46 @@ impl<'a> Fleet<'a> {
             p99_ns.map(|p99| (PATIENCE * (p99 + behind_ns as Nanos)).next_multiple_of(MILLISECOND));
         let tenth = format!("0..{}", (servers / 10).max(1));
         let has_tokens = first.conduct.tokens.is_some();
-        let connections = self.scenario.balancer(0).attempts.connections.and_then(|own| {
-            first.handshake_ns.and(own.per_node.checked_mul(self.scenario.nodes.count))
-        });
+        let connections = self
+            .scenario
+            .balancer(0)
+            .attempts
+            .connections
+            .and_then(|own| {
+                first
+                    .handshake_ns
+                    .and(own.per_node.checked_mul(self.scenario.nodes.count))
+            });
         let scaled = format_duration(self.begin_ns() + self.stretch * 180 * SECOND);
         [
             ("\"{clients}\"", connections.map(|count| count.to_string())),
             ("{scaled}", first.autoscale.map(|_| scaled)),
             ("{engine}", has_tokens.then(|| "engine".to_owned())),
             ("{group}", first.name.clone().filter(|_| has_tokens)),
-            ("{node}", are_pods(self.system, first).then(|| tenth.clone())),
-            ("{decoder}", (readers > 0).then(|| format!("{readers}..{}", readers + 1))),
+            (
+                "{node}",
+                are_pods(self.system, first).then(|| tenth.clone()),
+            ),
+            (
+                "{decoder}",
+                (readers > 0).then(|| format!("{readers}..{}", readers + 1)),
+            ),
             ("{tenth}", Some(tenth)),
             ("{zone}", zones.first().map(|zone| (*zone).to_owned())),
             ("{every}", Some(self.every(servers))),
-            ("{never}", (!are_pods(self.system, first)).then(|| "never".to_owned())),
+            (
+                "{never}",
+                (!are_pods(self.system, first)).then(|| "never".to_owned()),
+            ),
             ("{patience}", patience_ns.map(format_duration)),
-            ("\"{hot}\"", self.scenario.workload.keys.as_ref().and_then(KeysConfig::hot)),
+            (
+                "\"{hot}\"",
+                self.scenario
+                    .workload
+                    .keys
+                    .as_ref()
+                    .and_then(KeysConfig::hot),
+            ),
         ]
     }
 
@@ -341,7 +421,10 @@ impl<'a> Fleet<'a> {
                 }
             }
         }
-        filled.faults = faults.iter().map(|fault| fault.parse().ok()).collect::<Option<_>>()?;
+        filled.faults = faults
+            .iter()
+            .map(|fault| fault.parse().ok())
+            .collect::<Option<_>>()?;
         Some(self.lasting(filled))
     }
 
@@ -350,7 +433,9 @@ impl<'a> Fleet<'a> {
         accident.lasts_ns = accident.lasts_ns.saturating_mul(self.stretch);
         // Otherwise no health check would show what it does.
         let checks = self.scenario.balancer(0).health.health_checks;
-        let noticed_ns = checks.and_then(|checks| checks.noticed_within_ns()).unwrap_or(0);
+        let noticed_ns = checks
+            .and_then(|checks| checks.noticed_within_ns())
+            .unwrap_or(0);
         if !accident.faults.is_empty() && !accident.counts_after {
             accident.lasts_ns = accident.lasts_ns.max(noticed_ns / 2 * 3);
         }
@@ -375,7 +460,15 @@ impl<'a> Fleet<'a> {
 
     /// The keys and values that make an accident of the file's scenario.
     pub fn settings(&self, accident: &Accident, changes: &[Change]) -> Vec<(String, String)> {
-        let Accident { lasts_ns, counts_after, traffic, fleet, faults, settings, .. } = accident;
+        let Accident {
+            lasts_ns,
+            counts_after,
+            traffic,
+            fleet,
+            faults,
+            settings,
+            ..
+        } = accident;
         let begin_ns = self.begin_ns();
         let over_ns = begin_ns.saturating_add(*lasts_ns);
         let (counts_ns, after_ns) = if *counts_after {
@@ -388,14 +481,21 @@ impl<'a> Fleet<'a> {
         let end_ns = over_ns.saturating_add(after_ns * self.stretch);
         // In this order: tables of `toml` sort their keys.
         let policy = |change: &Change| {
-            format!("{} = {}", name(&change.line), Value::Table(self.changed(change)))
+            format!(
+                "{} = {}",
+                name(&change.line),
+                Value::Table(self.changed(change))
+            )
         };
         let policies = changes.iter().map(policy).collect::<Vec<_>>().join(", ");
         let time = |ns| Value::from(format_duration(ns)).to_string();
         let mut found = self.overrides.clone();
         let own = [
             ("policy", format!("{{ {policies} }}")),
-            ("workload.arrivals", self.scenario.busier(*traffic, begin_ns, *lasts_ns)),
+            (
+                "workload.arrivals",
+                self.scenario.busier(*traffic, begin_ns, *lasts_ns),
+            ),
             ("duration", time(end_ns)),
             ("warmup", time(counts_ns)),
             ("target", "{}".to_owned()),
@@ -403,11 +503,20 @@ impl<'a> Fleet<'a> {
         found.extend(own.map(|(key, value)| (key.to_owned(), value)));
         // Those of the file are others.
         found.push(("faults".to_owned(), "[]".to_owned()));
-        let behind = self.scenario.behind.iter().filter(|fleet| !fleet.scenario.is_calm());
-        found.extend(
-            behind.map(|own| (format!("{FLEET}.{}.faults", name(&own.name)), "[]".to_owned())),
-        );
-        let place = fleet.as_ref().map(|fleet| format!("{FLEET}.{}.", name(fleet)));
+        let behind = self
+            .scenario
+            .behind
+            .iter()
+            .filter(|fleet| !fleet.scenario.is_calm());
+        found.extend(behind.map(|own| {
+            (
+                format!("{FLEET}.{}.faults", name(&own.name)),
+                "[]".to_owned(),
+            )
+        }));
+        let place = fleet
+            .as_ref()
+            .map(|fleet| format!("{FLEET}.{}.", name(fleet)));
         let place = place.unwrap_or_default();
         found.push((format!("{place}faults"), timed(faults, begin_ns, *lasts_ns)));
         let workload = &self.scenario.workload;
@@ -421,13 +530,22 @@ impl<'a> Fleet<'a> {
             flatten("", &self.parts(change)[1], &mut found);
         }
         // An autoscaler decides in minutes, and could take a server away that restarts.
-        let behind = self.scenario.behind.iter().find(|own| fleet.as_ref() == Some(&own.name));
+        let behind = self
+            .scenario
+            .behind
+            .iter()
+            .find(|own| fleet.as_ref() == Some(&own.name));
         let servers = behind.map_or(&self.scenario.servers, |own| &own.scenario.servers);
         let scaled = servers.iter().enumerate();
-        let restarts = accident.kinds().any(|kind| matches!(kind, FaultKind::Restart { .. }));
+        let restarts = accident
+            .kinds()
+            .any(|kind| matches!(kind, FaultKind::Restart { .. }));
         let scaled = scaled.filter(|(_, group)| group.autoscale.is_some() && restarts);
         found.extend(scaled.map(|(number, _)| {
-            (format!("{place}servers.{number}.autoscale"), "\"off\"".to_owned())
+            (
+                format!("{place}servers.{number}.autoscale"),
+                "\"off\"".to_owned(),
+            )
         }));
         for (key, value) in settings {
             if self.system != LBSIM && is_below(key, &OF_BALANCERS) && !FOR_ALL.contains(key) {
@@ -445,11 +563,15 @@ impl<'a> Fleet<'a> {
     fn changed(&self, change: &Change) -> Table {
         let today = self.scenario.policies[0].kind();
         let of = change.of(today);
-        let listed = PolicyConfig::called(of).map(|policy| policy.listed()).unwrap_or_default();
+        let listed = PolicyConfig::called(of)
+            .map(|policy| policy.listed())
+            .unwrap_or_default();
         let is_for_all = |key: &str| {
             OF_BALANCERS.contains(&key)
                 || ["version", "plain"].contains(&key)
-                || listed.iter().any(|own| own.path.rsplit('.').next() == Some(key))
+                || listed
+                    .iter()
+                    .any(|own| own.path.rsplit('.').next() == Some(key))
         };
         let mut table = self.own.clone();
         table.retain(|key, _| of == today || is_for_all(key));
@@ -470,27 +592,39 @@ pub fn lead_ns(scenario: &Scenario) -> Nanos {
 fn timed(faults: &[Table], begin_ns: Nanos, lasts_ns: Nanos) -> String {
     let mut faults = faults.to_vec();
     for fault in &mut faults {
-        let at = fault.get("at").map_or(Ok(0), |at| parse_duration(at.as_str().unwrap_or("")));
+        let at = fault
+            .get("at")
+            .map_or(Ok(0), |at| parse_duration(at.as_str().unwrap_or("")));
         // A wrong time is an error of the scenario.
         let Ok(at_ns) = at else { continue };
-        let kind = fault.keys().find(|key| !["at", "for"].contains(&key.as_str()));
+        let kind = fault
+            .keys()
+            .find(|key| !["at", "for"].contains(&key.as_str()));
         let kind = kind.and_then(|kind| FaultKind::named(kind));
         let has_end = kind.is_some_and(|kind| kind.undone_by().is_none());
         if has_end && !fault.contains_key("for") {
             let left_ns = lasts_ns.saturating_sub(at_ns);
             fault.insert("for".to_owned(), format_duration(left_ns).into());
         }
-        fault.insert("at".to_owned(), format_duration(begin_ns.saturating_add(at_ns)).into());
+        fault.insert(
+            "at".to_owned(),
+            format_duration(begin_ns.saturating_add(at_ns)).into(),
+        );
     }
     Value::from(faults).to_string()
 }
 
 /// Whether a fault takes all servers or all load balancers away at once: then nothing helps.
 fn takes_all(scenario: &Scenario) -> bool {
-    scenario.behind.iter().any(|fleet| takes_all(&fleet.scenario))
+    scenario
+        .behind
+        .iter()
+        .any(|fleet| takes_all(&fleet.scenario))
         || scenario.faults.iter().enumerate().any(|(number, fault)| {
-            let is_crash =
-                matches!(fault.kind, FaultKind::Crash { .. } | FaultKind::NodeCrash { .. });
+            let is_crash = matches!(
+                fault.kind,
+                FaultKind::Crash { .. } | FaultKind::NodeCrash { .. }
+            );
             is_crash && fault.hits_all(scenario, number)
         })
 }

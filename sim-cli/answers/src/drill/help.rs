@@ -56,7 +56,11 @@ impl Tried {
     }
 
     fn penalty(&self) -> f64 {
-        if self.change.replays_requests() { REPLAY_PENALTY } else { 1.0 }
+        if self.change.replays_requests() {
+            REPLAY_PENALTY
+        } else {
+            1.0
+        }
     }
 
     /// In all of them.
@@ -67,7 +71,11 @@ impl Tried {
     /// Whether it clearly helps in these accidents, or in those of one fleet: they say nothing of lines for another one.
     fn helps(&self, today: &Self, accidents: &[Accident]) -> bool {
         let total = |tried: &Self, fleet: &Option<String>| {
-            let of_fleet = tried.harm.iter().zip(accidents).filter(|(_, own)| own.fleet == *fleet);
+            let of_fleet = tried
+                .harm
+                .iter()
+                .zip(accidents)
+                .filter(|(_, own)| own.fleet == *fleet);
             tried.penalty() * (FAILED_FEW + of_fleet.map(|(harm, _)| harm).sum::<f64>())
         };
         let is_clear = |own: &Accident| total(self, &own.fleet) < HELPS * total(today, &own.fleet);
@@ -93,7 +101,11 @@ impl Tried {
         let harm =
             harm.map(|((own, other), today)| own.min(*other).min(own * other / today.max(1e-9)));
         let change = self.change.and(&other.change)?;
-        Some(Self { change, harm: harm.collect(), holds: false })
+        Some(Self {
+            change,
+            harm: harm.collect(),
+            holds: false,
+        })
     }
 }
 
@@ -108,8 +120,10 @@ fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, Fail
     loop {
         let most = found.get(CHECKED - 1).map_or(f64::INFINITY, Tried::total);
         let next = bounds.by_ref().take((CHECKED - found.len()).max(1));
-        let next: Vec<Change> =
-            next.filter(|own| own.total() < most).map(|own| own.change).collect();
+        let next: Vec<Change> = next
+            .filter(|own| own.total() < most)
+            .map(|own| own.change)
+            .collect();
         if next.is_empty() {
             return Ok(found);
         }
@@ -122,7 +136,10 @@ fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, Fail
 /// Lines for one fleet do not mend what breaks in another one: the best line with each that undoes clearly more of the harm.
 fn in_all_fleets(found: &[Tried], today: &Tried) -> Option<Tried> {
     let with_another = |tried: &Tried| {
-        let next = found.iter().filter_map(|one| tried.and(one, today)).min_by(by_total)?;
+        let next = found
+            .iter()
+            .filter_map(|one| tried.and(one, today))
+            .min_by(by_total)?;
         next.undoes_more(tried, today).then_some(next)
     };
     let best = found.iter().min_by(|a, b| by_total(a, b))?;
@@ -138,7 +155,9 @@ impl Search<'_> {
     ) -> Result<Vec<Tried>, Failure> {
         // Options of one policy are none of another.
         let is_possible = |change: &Change| {
-            self.fleet.scenario(&Accident::calm(SECOND), std::slice::from_ref(change)).is_ok()
+            self.fleet
+                .scenario(&Accident::calm(SECOND), std::slice::from_ref(change))
+                .is_ok()
         };
         let changes: Vec<Change> = changes.into_iter().filter(is_possible).collect();
         let open = accidents.iter().filter(|(_, given)| given.is_none());
@@ -147,9 +166,14 @@ impl Search<'_> {
         let tried = changes.into_iter().enumerate().map(|(policy, change)| {
             let mut simulated = simulated.iter().map(|row| &row[policy]);
             let holds = !simulated.clone().any(|point| self.breaks(point));
-            let points =
-                accidents.iter().filter_map(|(_, given)| given.or_else(|| simulated.next()));
-            Tried { change, harm: points.map(|point| self.objective.harm(point)).collect(), holds }
+            let points = accidents
+                .iter()
+                .filter_map(|(_, given)| given.or_else(|| simulated.next()));
+            Tried {
+                change,
+                harm: points.map(|point| self.objective.harm(point)).collect(),
+                holds,
+            }
         });
         Ok(tried.collect())
     }
@@ -162,7 +186,10 @@ impl Search<'_> {
     ) -> Result<Vec<&'a Accident>, Failure> {
         let points = self.points(accidents, std::slice::from_ref(change), ONE)?;
         let breaks = |point: &Point| self.breaks(point) && !self.objective.is_close(point);
-        let broken = accidents.iter().zip(points).filter(|(_, points)| breaks(&points[0]));
+        let broken = accidents
+            .iter()
+            .zip(points)
+            .filter(|(_, points)| breaks(&points[0]));
         Ok(broken.map(|(accident, _)| accident).collect())
     }
 
@@ -189,26 +216,45 @@ impl Search<'_> {
             rows.iter().map(|(_, row)| row.accident.clone()).collect()
         };
         // By one run, as the changes.
-        let one = |point: &Point| Point { runs: point.runs[..1].to_vec(), ..point.clone() };
+        let one = |point: &Point| Point {
+            runs: point.runs[..1].to_vec(),
+            ..point.clone()
+        };
         let today: Vec<Point> = hurting.iter().map(|(_, row)| one(&row.points[0])).collect();
-        let now = today.iter().map(|point| self.objective.harm(point)).collect();
-        let now = Tried { change: Change::default(), harm: now, holds: false };
+        let now = today
+            .iter()
+            .map(|point| self.objective.harm(point))
+            .collect();
+        let now = Tried {
+            change: Change::default(),
+            harm: now,
+            holds: false,
+        };
         let most: Vec<f64> = now.harm.iter().map(|harm| harm + RUINS).collect();
         let (hurting, sound) = (accidents(&hurting), accidents(&sound));
-        let given =
-            today.iter().map(|own| Some(own).filter(|own| self.objective.is_beyond_help(own)));
+        let given = today
+            .iter()
+            .map(|own| Some(own).filter(|own| self.objective.is_beyond_help(own)));
         let given: Vec<_> = hurting.iter().zip(given).collect();
         let tried = |changes| -> Result<Vec<Tried>, Failure> {
             let mut found = self.tried(&given, changes)?;
-            found.retain(|tried| tried.harm.iter().zip(&most).all(|(harm, most)| harm <= most));
+            found.retain(|tried| {
+                tried
+                    .harm
+                    .iter()
+                    .zip(&most)
+                    .all(|(harm, most)| harm <= most)
+            });
             Ok(found)
         };
         // The harm of a change in the worst accident is a lower bound of that in all.
         let worst = (0..given.len()).max_by(|a, b| now.harm[*a].total_cmp(&now.harm[*b]));
         let known = given.iter().enumerate();
         let known = known.filter(|(at, (_, given))| given.is_some() || Some(*at) == worst);
-        let bounds =
-            self.tried(&known.map(|(_, own)| *own).collect::<Vec<_>>(), candidates.to_vec())?;
+        let bounds = self.tried(
+            &known.map(|(_, own)| *own).collect::<Vec<_>>(),
+            candidates.to_vec(),
+        )?;
         let leading = leading(bounds, &tried)?;
         let check = |drill: &mut Drill, found| -> Result<(), Failure> {
             for checked in self.ranked(found, (&now, &hurting), &tried)? {
@@ -236,16 +282,30 @@ impl Search<'_> {
     ) -> Result<Vec<Vec<Change>>, Failure> {
         // One line is better than two, unless these help clearly more.
         let is_solved = found.iter().any(Tried::solves);
-        let enough = HELPS * found.iter().map(Tried::total).fold(HELPS * now.total(), f64::min);
+        let enough = HELPS
+            * found
+                .iter()
+                .map(Tried::total)
+                .fold(HELPS * now.total(), f64::min);
         let pairs = found.iter().enumerate();
         let pairs =
             pairs.flat_map(|(at, one)| found[..at].iter().filter_map(|two| two.and(one, now)));
-        let mut pairs: Vec<Tried> =
-            pairs.filter(|pair| !is_solved && pair.total() < enough).collect();
+        let mut pairs: Vec<Tried> = pairs
+            .filter(|pair| !is_solved && pair.total() < enough)
+            .collect();
         pairs.sort_by(by_total);
         let has_fleets = !self.fleet.scenario.behind.is_empty();
-        let all = if has_fleets && !is_solved { in_all_fleets(&found, now) } else { None };
-        let pairs = all.into_iter().chain(pairs).take(PAIRS).map(|pair| pair.change).collect();
+        let all = if has_fleets && !is_solved {
+            in_all_fleets(&found, now)
+        } else {
+            None
+        };
+        let pairs = all
+            .into_iter()
+            .chain(pairs)
+            .take(PAIRS)
+            .map(|pair| pair.change)
+            .collect();
         let mut pairs = tried(pairs)?;
         let undoes_more = |pair: &Tried| found.iter().all(|one| pair.undoes_more(one, now));
         pairs.retain(|pair| pair.total() < enough || has_fleets && undoes_more(pair));
@@ -253,12 +313,17 @@ impl Search<'_> {
         let helps = found.iter().any(|tried| tried.helps(now, hurting));
         found.retain(|tried| tried.helps(now, hurting) || tried.eases(now));
         found.sort_by(by_total);
-        let (mut found, lesser): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|tried| !helps || tried.helps(now, hurting));
+        let (mut found, lesser): (Vec<_>, Vec<_>) = found
+            .into_iter()
+            .partition(|tried| !helps || tried.helps(now, hurting));
         found.extend(pairs);
         found.sort_by(by_total);
         let changes = |some: &[Tried]| some.iter().map(|tried| tried.change.clone()).collect();
-        Ok(found.chunks(CHECKED).chain(lesser.chunks(CHECKED)).map(changes).collect())
+        Ok(found
+            .chunks(CHECKED)
+            .chain(lesser.chunks(CHECKED))
+            .map(changes)
+            .collect())
     }
 
     /// The first changes that break none of the sound accidents; the best one may have another line for that.
@@ -289,10 +354,15 @@ impl Search<'_> {
         candidates: &[Change],
     ) -> Result<Option<Change>, Failure> {
         let broken: Vec<_> = broken.iter().map(|accident| (*accident, None)).collect();
-        let both = candidates.iter().filter_map(|other| change.and(other)).collect();
+        let both = candidates
+            .iter()
+            .filter_map(|other| change.and(other))
+            .collect();
         let mut both = self.tried(&broken, both)?;
         both.retain(|both| both.harm.iter().sum::<f64>() < FAILED_FEW);
-        let best = both.into_iter().min_by(|a, b| a.total().total_cmp(&b.total()));
+        let best = both
+            .into_iter()
+            .min_by(|a, b| a.total().total_cmp(&b.total()));
         Ok(best.map(|best| best.change))
     }
 
@@ -300,7 +370,11 @@ impl Search<'_> {
     fn compare(&self, drill: &mut Drill, changes: Vec<Change>) -> Result<(), Failure> {
         let all: Vec<&Accident> = drill.rows.iter().map(|row| &row.accident).collect();
         let points = self.points(&all, &changes, self.replications())?;
-        drill.rows.iter_mut().zip(points).for_each(|(row, points)| row.points.extend(points));
+        drill
+            .rows
+            .iter_mut()
+            .zip(points)
+            .for_each(|(row, points)| row.points.extend(points));
         self.look_closer(
             &mut drill.rows,
             &[std::slice::from_ref(&self.fleet.today), &changes[..]].concat(),
@@ -310,7 +384,10 @@ impl Search<'_> {
         let harm = |row: usize, policy: usize| self.objective.harm(&rows[row].points[policy]);
         let ranked = || (0..rows.len()).filter(|row| !is_lost(&rows[*row].points[0]));
         let help = changes.into_iter().zip(1..).map(|(change, policy)| {
-            let mut help = Help { change, ..Help::default() };
+            let mut help = Help {
+                change,
+                ..Help::default()
+            };
             for (row, own) in rows.iter().enumerate() {
                 let [before, after] = [0, policy].map(|policy| mark(row, policy));
                 let shown = [0, policy].map(|at| figures(&self.objective, &own.points[at]));
@@ -387,14 +464,24 @@ mod tests {
         };
         let fleet = Fleet::new(FLEET, &[], &read, simulate).expect("a fleet");
         let settings = MARK_DOWN.parse().expect("TOML");
-        let change = Change { line: "mark-down".to_owned(), settings, ..Change::default() };
+        let change = Change {
+            line: "mark-down".to_owned(),
+            settings,
+            ..Change::default()
+        };
         // The number of recommendations from the whole search, and from its last step alone.
         let recommendations = |names: &[&str]| -> Result<[usize; 2], Failure> {
             let mut tests = fleet.accidents.clone();
             tests.retain(|test| *test == fleet.accidents[0] || names.contains(&&*test.name));
             let (objective, rows) = as_it_is(&fleet, &tests, None)?;
-            let search = Search { fleet: &fleet, objective };
-            let mut drills = [(); 2].map(|()| Drill { rows: rows.clone(), ..Drill::default() });
+            let search = Search {
+                fleet: &fleet,
+                objective,
+            };
+            let mut drills = [(); 2].map(|()| Drill {
+                rows: rows.clone(),
+                ..Drill::default()
+            });
             search.help(&mut drills[0], &[1], std::slice::from_ref(&change))?;
             search.compare(&mut drills[1], vec![change.clone()])?;
             Ok(drills.map(|drill| drill.help.len()))
@@ -405,8 +492,16 @@ mod tests {
 
     fn tried(line: &str, harm: &[f64]) -> Tried {
         let settings = format!("{line} = 1").parse().expect("TOML");
-        let change = Change { line: line.to_owned(), settings, ..Change::default() };
-        Tried { change, harm: harm.to_vec(), holds: false }
+        let change = Change {
+            line: line.to_owned(),
+            settings,
+            ..Change::default()
+        };
+        Tried {
+            change,
+            harm: harm.to_vec(),
+            holds: false,
+        }
     }
 
     #[test]
@@ -420,20 +515,35 @@ mod tests {
         ];
         let trial = |changes: Vec<Change>| {
             assert!(changes.iter().all(|change| change.line != "e"));
-            let asked = all.iter().filter(|own| changes.iter().any(|change| change.line == own.0));
+            let asked = all
+                .iter()
+                .filter(|own| changes.iter().any(|change| change.line == own.0));
             Ok(asked.map(|(line, harm)| tried(line, harm)).collect())
         };
-        let bounds = all.iter().rev().map(|(line, harm)| tried(line, &harm[..1])).collect();
+        let bounds = all
+            .iter()
+            .rev()
+            .map(|(line, harm)| tried(line, &harm[..1]))
+            .collect();
         let found = leading(bounds, &trial).ok().expect("nothing fails");
-        assert_eq!(found.iter().map(|own| &*own.change.line).collect::<String>(), "bcd");
+        assert_eq!(
+            found
+                .iter()
+                .map(|own| &*own.change.line)
+                .collect::<String>(),
+            "bcd"
+        );
     }
 
     #[test]
     fn lines_of_several_fleets_belong_together() {
         let today = tried("today", &[0.2, 0.4, 0.4]);
         let found = [[0.02, 0.4, 0.4], [0.2, 0.01, 0.4], [0.2, 0.4, 0.38]];
-        let found: Vec<_> =
-            ["a", "b", "c"].into_iter().zip(found).map(|(l, h)| tried(l, &h)).collect();
+        let found: Vec<_> = ["a", "b", "c"]
+            .into_iter()
+            .zip(found)
+            .map(|(l, h)| tried(l, &h))
+            .collect();
         let all = in_all_fleets(&found, &today).expect("two of them");
         assert_eq!(all.change.line, "b  +  a");
     }

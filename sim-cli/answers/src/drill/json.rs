@@ -43,10 +43,16 @@ fn bounds(objective: &Objective) -> Value {
 /// `with` has a value for each line of `changes`; `fewest_servers` are those with the first line, if there is one.
 pub fn json(drill: &Drill) -> Value {
     let names = |rows: &[usize]| -> Value {
-        rows.iter().map(|row| drill.rows[*row].accident.name.as_str()).collect()
+        rows.iter()
+            .map(|row| drill.rows[*row].accident.name.as_str())
+            .collect()
     };
     let accidents = drill.worst_first().map(|row| {
-        let points: Vec<Value> = row.points.iter().map(|p| point(&drill.objective, p)).collect();
+        let points: Vec<Value> = row
+            .points
+            .iter()
+            .map(|p| point(&drill.objective, p))
+            .collect();
         json!({ "name": row.accident.name, "today": points[0], "with": points[1..] })
     });
     let changes = drill.help.iter().map(|help| {

@@ -68,7 +68,12 @@ impl Objective {
     pub fn new(given: &[Expectation], calm: &Point) -> Self {
         let bound = |metric: &str, comparison, bound| {
             let metric = metric.to_owned();
-            Expectation { policy: None, metric, comparison, bound }
+            Expectation {
+                policy: None,
+                metric,
+                comparison,
+                bound,
+            }
         };
         let slower_ms = |metric: &str| {
             let calm_ms = calm.mean(metric).unwrap_or(f64::INFINITY);
@@ -80,23 +85,41 @@ impl Objective {
         let usual = usual(&calm.scenario);
         let bounds = if given.is_empty() {
             let most_ms = goal_ms(&calm.scenario).unwrap_or_else(|| slower_ms(usual));
-            vec![bound(ANSWERED, ">=", 1.0 - FAILED_MOST), bound(usual, "<=", most_ms)]
+            vec![
+                bound(ANSWERED, ">=", 1.0 - FAILED_MOST),
+                bound(usual, "<=", most_ms),
+            ]
         } else {
             given.to_vec()
         };
-        let limit = |metric: &str| bounds.iter().find(|own| own.metric == metric).map(|b| b.bound);
+        let limit = |metric: &str| {
+            bounds
+                .iter()
+                .find(|own| own.metric == metric)
+                .map(|b| b.bound)
+        };
         let p99_ms = limit(usual).unwrap_or(f64::INFINITY);
         let limits = Limits {
             failed_share: limit(ANSWERED).map_or(1.0, |answered| 1.0 - answered),
             // Over time, only whole answers are known.
             p99_ns: limit(METRIC).map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
         };
-        Self { bounds, is_given: !given.is_empty(), p99_ms, limits, is_sick: !calm.is_steady() }
+        Self {
+            bounds,
+            is_given: !given.is_empty(),
+            p99_ms,
+            limits,
+            is_sick: !calm.is_steady(),
+        }
     }
 
     pub fn mark(&self, point: &Point) -> Mark {
         let holds = |bound: &Expectation| {
-            let spared = if bound.metric == ANSWERED { doomed(point) } else { 0.0 };
+            let spared = if bound.metric == ANSWERED {
+                doomed(point)
+            } else {
+                0.0
+            };
             meets(bound, point.mean(&bound.metric).map(|mean| mean + spared))
         };
         if !self.bounds.iter().all(holds) || self.is_sick && !point.is_steady() {
@@ -118,16 +141,23 @@ impl Objective {
                 let drawn =
                     3.0 * (doomed * (1.0 - doomed) / point.mean(ARRIVED).unwrap_or(1.0)).sqrt();
                 (
-                    CLOSE * (1.0 - bound) + if is_lost(point) { drawn } else { CLOSE * doomed },
+                    CLOSE * (1.0 - bound)
+                        + if is_lost(point) {
+                            drawn
+                        } else {
+                            CLOSE * doomed
+                        },
                     bound - doomed,
                 )
             } else {
                 (CLOSE * bound.abs(), *bound)
             };
             let estimate = point.estimate(metric);
-            estimate.is_some_and(|Interval { mean, half_width, .. }| {
-                (mean - bound).abs() < half_width.unwrap_or(chance)
-            })
+            estimate.is_some_and(
+                |Interval {
+                     mean, half_width, ..
+                 }| { (mean - bound).abs() < half_width.unwrap_or(chance) },
+            )
         })
     }
 
@@ -139,7 +169,11 @@ impl Objective {
         self.bounds.iter().all(|bound| {
             let is_answered = bound.metric == ANSWERED;
             let spared = |point: &Point| if is_answered { doomed(point) } else { 0.0 };
-            let scale = if is_answered { 1.0 - bound.bound } else { bound.bound.abs() };
+            let scale = if is_answered {
+                1.0 - bound.bound
+            } else {
+                bound.bound.abs()
+            };
             // Negative beyond the bound.
             let room = |point: &Point| match point.mean(&bound.metric) {
                 Some(mean) if meets(bound, Some(mean + spared(point))) => {
@@ -177,14 +211,21 @@ impl Objective {
     pub fn harm(&self, point: &Point) -> f64 {
         let over = self.strain(point);
         (failed(point) - doomed(point)).max(0.0)
-            + if over > 1.0 { self.late(point).unwrap_or(0.01 * over.min(10.0)) } else { 0.0 }
+            + if over > 1.0 {
+                self.late(point).unwrap_or(0.01 * over.min(10.0))
+            } else {
+                0.0
+            }
     }
 
     /// Share of the requests whose first token comes too late. Once one in 100 is stuck, their p99 no longer tells how many are.
     pub fn late(&self, point: &Point) -> Option<f64> {
         point.scenario.workload.tokens?;
         let late = |run: &RunResult| {
-            let usual = run.kinds.last().map_or(&run.first_token, |own| &own.first_token);
+            let usual = run
+                .kinds
+                .last()
+                .map_or(&run.first_token, |own| &own.first_token);
             Some(usual.share_above((self.p99_ms * MILLISECOND as f64) as Nanos))
         };
         Some(point.estimate_of(late)?.mean)
@@ -212,13 +253,21 @@ impl Objective {
         let runs: Vec<&RunResult> = point.details().collect();
         // In a second it may be twice as many by chance.
         let failed_share = self.limits.failed_share + 2.0 * doomed(point);
-        let limits = Limits { failed_share, ..self.limits };
+        let limits = Limits {
+            failed_share,
+            ..self.limits
+        };
         trouble_ns(&point.scenario, &runs, limits).saturating_sub(lead_ns(&point.scenario))
     }
 
     /// `at most 1 % of the requests fail, p99 at most 810 ms`
     pub fn text(&self) -> String {
-        let text = |Expectation { metric, comparison, bound, .. }: &Expectation| match &metric[..] {
+        let text = |Expectation {
+                        metric,
+                        comparison,
+                        bound,
+                        ..
+                    }: &Expectation| match &metric[..] {
             ANSWERED => format!("at most {} of the requests fail", share(1.0 - bound)),
             METRIC => format!("p99 at most {}", ms(*bound)),
             first if first.strip_prefix("usual.").unwrap_or(first) == FIRST_TOKEN => {
@@ -252,7 +301,12 @@ fn doomed(point: &Point) -> f64 {
 
 /// The same of one fleet. After an outage it takes checks every second one more to notice.
 fn doomed_in(scenario: &Scenario) -> f64 {
-    let Scenario { faults, warmup_ns, duration_ns, .. } = scenario;
+    let Scenario {
+        faults,
+        warmup_ns,
+        duration_ns,
+        ..
+    } = scenario;
     let counted_ns = (duration_ns - warmup_ns) as f64;
     let shares = faults.iter().enumerate().filter_map(|(number, fault)| {
         let share = match fault.kind {
@@ -260,11 +314,17 @@ fn doomed_in(scenario: &Scenario) -> f64 {
             FaultKind::Crash { .. } => 1.0,
             _ => return None,
         };
-        let end_ns = fault.for_ns.map_or(*duration_ns, |for_ns| fault.at_ns + for_ns);
-        let lasts_ns = end_ns.min(*duration_ns).saturating_sub(fault.at_ns.max(*warmup_ns));
+        let end_ns = fault
+            .for_ns
+            .map_or(*duration_ns, |for_ns| fault.at_ns + for_ns);
+        let lasts_ns = end_ns
+            .min(*duration_ns)
+            .saturating_sub(fault.at_ns.max(*warmup_ns));
         let noticing_ns = if share < 1.0 { 0 } else { SECOND };
         let lost_ns = share * lasts_ns as f64 + noticing_ns as f64;
-        fault.hits_all(scenario, number).then_some((lost_ns / counted_ns).min(1.0))
+        fault
+            .hits_all(scenario, number)
+            .then_some((lost_ns / counted_ns).min(1.0))
     });
     shares.fold(0.0, f64::max)
 }

@@ -2,16 +2,16 @@
 //!
 //! A change of the configuration is a policy beside today's, so both get the same requests.
 
-mod fleet; // settings of an accident
 mod assumed; // guesses
-mod changes; // lines that may help
-mod safety; // changes that are never recommended
 mod chains; // and those of several fleets
-mod judge; // whether the objective holds
-mod search; // what is tried, and what it shows
+mod changes; // lines that may help
+mod fewest;
+mod fleet; // settings of an accident
 mod help; // which lines help
+mod judge; // whether the objective holds
 mod reserve; // how much the fleet stands
-mod fewest; // how few servers are enough
+mod safety; // changes that are never recommended
+mod search; // what is tried, and what it shows // how few servers are enough
 
 mod against; // two fleets
 pub mod json; // for programs

@@ -52,14 +52,20 @@ impl Amount {
     /// What to simulate next; nothing if all is known.
     fn next(&self, found: &Curve) -> Vec<f64> {
         // The end itself is simulated as long as it may hold.
-        let (end, is_known) = found.breaks.map_or((self.most, false), |breaks| (breaks, true));
+        let (end, is_known) = found
+            .breaks
+            .map_or((self.most, false), |breaks| (breaks, true));
         let steps = ((end - found.holds) / self.step).round() as usize;
         let left = steps - usize::from(is_known && steps > 0);
         if left > 0 && found.points.is_empty() {
             let mut first = self.first.to_vec();
             first.retain(|amount| *amount <= self.most);
             first.dedup();
-            return if first.is_empty() { vec![self.most] } else { first };
+            return if first.is_empty() {
+                vec![self.most]
+            } else {
+                first
+            };
         }
         let parts = AT_ONCE.min(left) + usize::from(is_known);
         let place = |part: usize| found.holds + self.step * (steps * part / parts) as f64;
@@ -87,7 +93,9 @@ impl Search<'_> {
         let servers = scenario.configured_count();
         // Unknown where an autoscaler or the clients decide.
         let is_known = !scenario.is_scaled() && scenario.closed_loops().flatten().count() == 0;
-        let offered = scenario.offered_per_s().filter(|offered| is_known && *offered > 0.0);
+        let offered = scenario
+            .offered_per_s()
+            .filter(|offered| is_known && *offered > 0.0);
         let room = offered.map_or(f64::INFINITY, |offered| {
             (BUSY_MOST * scenario.capacity_per_s() / offered).max(1.0)
         });
@@ -98,7 +106,9 @@ impl Search<'_> {
             may: "servers that may die at once",
             is_traffic: false,
             accident: |fleet, count| {
-                let crash = format!("crash.servers = \"0..{count}\"").parse().expect("TOML");
+                let crash = format!("crash.servers = \"0..{count}\"")
+                    .parse()
+                    .expect("TOML");
                 fleet.accident(vec![crash], 1.0)
             },
             most: dead_most.min((servers - 1).into()),
@@ -141,7 +151,10 @@ impl Search<'_> {
             let below = below.filter(|amount| found.breaks.is_none_or(|breaks| *amount < breaks));
             found.holds = below.fold(found.holds, f64::max);
             asked = amount.next(found);
-            asked.iter().map(|value| ((amount.accident)(self.fleet, *value), change)).collect()
+            asked
+                .iter()
+                .map(|value| ((amount.accident)(self.fleet, *value), change))
+                .collect()
         })
     }
 }

@@ -82,7 +82,11 @@ pub fn assess(
 
     let shorter_timeout_ns = duration_ns("workload.retries.attempt_timeout")
         .filter(|new| current.attempt_timeout_ns.is_none_or(|old| *new < old));
-    let reached_server = [FailureKind::Lost, FailureKind::Failed, FailureKind::TimedOut];
+    let reached_server = [
+        FailureKind::Lost,
+        FailureKind::Failed,
+        FailureKind::TimedOut,
+    ];
     // With a shorter timeout, existing retries also replay requests that would have succeeded.
     let replays = reached_server.into_iter().any(adds_retries_after)
         || shorter_timeout_ns.is_some()
@@ -122,7 +126,10 @@ pub fn assess(
         });
     }
     risks.extend(shorter_timeout_ns.map(|timeout_ns| Risk::ResponseTimeout { timeout_ns }));
-    let current_check_ns = balancer.health.health_checks.map(|checks| checks.timeout_ns);
+    let current_check_ns = balancer
+        .health
+        .health_checks
+        .map(|checks| checks.timeout_ns);
     if let Some(timeout_ns) = duration_ns("health_checks.timeout")
         && current_check_ns.is_none_or(|old| timeout_ns < old)
     {

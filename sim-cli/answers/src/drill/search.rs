@@ -92,7 +92,10 @@ pub fn as_it_is(
     accidents: &[Accident],
     objective: Option<&Objective>,
 ) -> Result<(Objective, Vec<Row>), Failure> {
-    let mut search = Search { fleet, objective: Objective::default() };
+    let mut search = Search {
+        fleet,
+        objective: Objective::default(),
+    };
     let (own, mut rows) = search.rows(accidents, search.replications())?;
     search.objective = objective.cloned().unwrap_or(own);
     search.look_closer(&mut rows, std::slice::from_ref(&fleet.today))?;
@@ -101,18 +104,32 @@ pub fn as_it_is(
 
 /// The same of the first accidents, by one run of each.
 pub fn glance(fleet: &Fleet<'_>, count: usize) -> Result<(Objective, Vec<Row>), Failure> {
-    Search { fleet, objective: Objective::default() }.rows(&fleet.accidents[..count], ONE)
+    Search {
+        fleet,
+        objective: Objective::default(),
+    }
+    .rows(&fleet.accidents[..count], ONE)
 }
 
 /// What hurts, and which lines help. `told` hears what is known before the end.
 pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
     let (objective, rows) = as_it_is(fleet, &fleet.accidents, None)?;
-    let search = Search { fleet, objective: objective.clone() };
-    let mut drill = Drill { objective, rows, ..Drill::default() };
+    let search = Search {
+        fleet,
+        objective: objective.clone(),
+    };
+    let mut drill = Drill {
+        objective,
+        rows,
+        ..Drill::default()
+    };
     let hurt = drill.broken(0);
     if !hurt.is_empty() {
         let mut candidates = search.candidates();
-        drill.hazards = candidates.iter().filter_map(|change| change.hazard).collect();
+        drill.hazards = candidates
+            .iter()
+            .filter_map(|change| change.hazard)
+            .collect();
         candidates.retain(|change| change.hazard.is_none());
         // Who stops the drill now knows that much.
         let line = |row: &usize| {
@@ -121,7 +138,9 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
         };
         let broken: String = hurt.iter().map(line).collect();
         let tried = counted(candidates.len() as u64, "change");
-        told(&format!("these break the objective:\n{broken}trying {tried}"));
+        told(&format!(
+            "these break the objective:\n{broken}trying {tried}"
+        ));
         search.help(&mut drill, &hurt, &candidates)?;
         drill.tried = candidates;
     }
@@ -131,16 +150,36 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
 /// The same, with how much the fleet stands, and what rests on guesses.
 pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
     let mut drill = advice(fleet, told)?;
-    let search = Search { fleet, objective: drill.objective.clone() };
+    let search = Search {
+        fleet,
+        objective: drill.objective.clone(),
+    };
     let is_sound = !drill.broken(0).contains(&0);
-    let Drill { rows, help, fewest, reserves, guesses: guessed, .. } = &mut drill;
+    let Drill {
+        rows,
+        help,
+        fewest,
+        reserves,
+        guesses: guessed,
+        ..
+    } = &mut drill;
     let policies = [Some(&fleet.today), help.first().map(|help| &help.change)];
     let policies: Vec<&Change> = policies.into_iter().flatten().collect();
-    let amounts = if is_sound { search.amounts() } else { Vec::new() };
+    let amounts = if is_sound {
+        search.amounts()
+    } else {
+        Vec::new()
+    };
     // Nothing is known yet: none of it does no harm.
-    let reserve = |amount| Reserve { amount, curves: vec![Curve::default(); policies.len()] };
+    let reserve = |amount| Reserve {
+        amount,
+        curves: vec![Curve::default(); policies.len()],
+    };
     *reserves = amounts.into_iter().map(reserve).collect();
-    *guessed = guesses(fleet).into_iter().map(|guess| (guess, Vec::new())).collect();
+    *guessed = guesses(fleet)
+        .into_iter()
+        .map(|guess| (guess, Vec::new()))
+        .collect();
     let mut asking: Vec<Asking<'_>> = Vec::new();
     for Reserve { amount, curves } in reserves {
         let curves = policies.iter().zip(curves);
@@ -167,7 +206,9 @@ pub fn fails_more(today: &Point, changed: &Point) -> bool {
 }
 
 pub fn is_slower(today: &Point, changed: &Point) -> bool {
-    p99_ms(today).zip(p99_ms(changed)).is_some_and(|(old, new)| new > SLOWER * old)
+    p99_ms(today)
+        .zip(p99_ms(changed))
+        .is_some_and(|(old, new)| new > SLOWER * old)
 }
 
 impl Search<'_> {
@@ -180,7 +221,10 @@ impl Search<'_> {
         let today = std::slice::from_ref(&self.fleet.today);
         let points = self.points(accidents, today, replications)?;
         let objective = Objective::new(&self.fleet.scenario.objective, &points[0][0]);
-        let row = |(accident, points): (&Accident, _)| Row { accident: accident.clone(), points };
+        let row = |(accident, points): (&Accident, _)| Row {
+            accident: accident.clone(),
+            points,
+        };
         Ok((objective, accidents.iter().zip(points).map(row).collect()))
     }
 
@@ -194,11 +238,16 @@ impl Search<'_> {
         if accidents.is_empty() || changes.is_empty() {
             return Ok(vec![Vec::new(); accidents.len()]);
         }
-        let runs = accidents
-            .iter()
-            .flat_map(|accident| changes.iter().map(move |change| (accident.borrow(), change)));
+        let runs = accidents.iter().flat_map(|accident| {
+            changes
+                .iter()
+                .map(move |change| (accident.borrow(), change))
+        });
         let points = self.simulated(runs, replications)?;
-        Ok(points.chunks(changes.len()).map(<[Point]>::to_vec).collect())
+        Ok(points
+            .chunks(changes.len())
+            .map(<[Point]>::to_vec)
+            .collect())
     }
 
     /// A point for each change in its accident.
@@ -210,8 +259,14 @@ impl Search<'_> {
         let scenario = |(accident, change): (&Accident, &Change)| {
             let scenario = self.fleet.scenario(accident, std::slice::from_ref(change));
             let mut scenario = scenario.map_err(|errors| {
-                let errors = errors.iter().map(|error| format!("{}: {}", error.key, error.problem));
-                format!("{}: {}", accident.name, errors.collect::<Vec<_>>().join("; "))
+                let errors = errors
+                    .iter()
+                    .map(|error| format!("{}: {}", error.key, error.problem));
+                format!(
+                    "{}: {}",
+                    accident.name,
+                    errors.collect::<Vec<_>>().join("; ")
+                )
             })?;
             (scenario.replications, scenario.replications_max) = (replications, replications);
             Ok((accident.name.clone(), scenario))
@@ -221,9 +276,15 @@ impl Search<'_> {
 
     /// Makes searches together: the few runs that one needs at a time leave cores idle.
     fn side_by_side(&self, mut searches: Vec<Asking<'_>>) -> Result<(), Failure> {
-        let mut asked: Vec<_> = searches.iter_mut().map(|search| search(Vec::new())).collect();
+        let mut asked: Vec<_> = searches
+            .iter_mut()
+            .map(|search| search(Vec::new()))
+            .collect();
         while asked.iter().any(|asked| !asked.is_empty()) {
-            let runs = asked.iter().flatten().map(|(accident, change)| (accident, *change));
+            let runs = asked
+                .iter()
+                .flatten()
+                .map(|(accident, change)| (accident, *change));
             let mut points = self.simulated(runs, ONE)?.into_iter();
             for (search, asked) in searches.iter_mut().zip(&mut asked) {
                 if !asked.is_empty() {
@@ -250,27 +311,53 @@ impl Search<'_> {
                 self.breaks(&rows[**row].points[0]) != self.breaks(other)
                     && !self.objective.is_close(other)
             };
-            differing.extend(numbers.iter().zip(points).filter(differs).map(|(row, _)| row));
-            others.take().into_iter().flatten().map(|other| (other, &self.fleet.today)).collect()
+            differing.extend(
+                numbers
+                    .iter()
+                    .zip(points)
+                    .filter(differs)
+                    .map(|(row, _)| row),
+            );
+            others
+                .take()
+                .into_iter()
+                .flatten()
+                .map(|other| (other, &self.fleet.today))
+                .collect()
         })
     }
 
     /// Runs that tell how a policy does in an accident, unless that is close to the objective.
     pub fn replications(&self) -> u32 {
-        if self.fleet.requests < REQUESTS_ENOUGH { REPLICATIONS } else { ONE }
+        if self.fleet.requests < REQUESTS_ENOUGH {
+            REPLICATIONS
+        } else {
+            ONE
+        }
     }
 
     /// More runs where a few leave open whether the objective holds.
     pub fn look_closer(&self, rows: &mut [Row], changes: &[Change]) -> Result<(), Failure> {
-        for count in [REPLICATIONS, REPLICATIONS_IF_CLOSE / 2, REPLICATIONS_IF_CLOSE] {
+        for count in [
+            REPLICATIONS,
+            REPLICATIONS_IF_CLOSE / 2,
+            REPLICATIONS_IF_CLOSE,
+        ] {
             let needs_more = |row: &Row| {
                 let few = |point: &&Point| point.runs.len() < count as usize;
-                row.points.iter().filter(few).any(|point| self.objective.is_close(point))
+                row.points
+                    .iter()
+                    .filter(few)
+                    .any(|point| self.objective.is_close(point))
             };
-            let open: Vec<usize> = (0..rows.len()).filter(|row| needs_more(&rows[*row])).collect();
+            let open: Vec<usize> = (0..rows.len())
+                .filter(|row| needs_more(&rows[*row]))
+                .collect();
             let accidents: Vec<&Accident> = open.iter().map(|row| &rows[*row].accident).collect();
             let points = self.points(&accidents, changes, count)?;
-            open.into_iter().zip(points).for_each(|(row, points)| rows[row].points = points);
+            open.into_iter()
+                .zip(points)
+                .for_each(|(row, points)| rows[row].points = points);
         }
         Ok(())
     }
@@ -279,7 +366,10 @@ impl Search<'_> {
     pub fn candidates(&self) -> Vec<Change> {
         let calm = Accident::calm(SECOND);
         let meant = |change: &Change| {
-            let scenario = self.fleet.scenario(&calm, std::slice::from_ref(change)).ok()?;
+            let scenario = self
+                .fleet
+                .scenario(&calm, std::slice::from_ref(change))
+                .ok()?;
             let mut nameless = scenario.nameless(0);
             if nameless.zone_names().is_empty() {
                 nameless.zones = ZoneRule::All;
@@ -299,11 +389,14 @@ impl Search<'_> {
             if is_bound && change.settings.contains_key("of") {
                 return false;
             }
-            let Some(other) = meant(change) else { return false };
+            let Some(other) = meant(change) else {
+                return false;
+            };
             let own_ns = attempt_ns(&other).filter(|own| Some(*own) != today_ns);
             // Otherwise the request ends before its attempt.
-            let is_reached =
-                own_ns.zip(other.workload.attempts.timeout_ns).is_none_or(|(own, all)| own < all);
+            let is_reached = own_ns
+                .zip(other.workload.attempts.timeout_ns)
+                .is_none_or(|(own, all)| own < all);
             is_reached && Some(other) != today
         };
         found.into_iter().filter(is_new).collect()

@@ -20,14 +20,26 @@ const RELOADS: [(&str, &str, &str); 6] = [
         "haproxy.cfg",
         "Test it with `haproxy -c -f FILE`, then `systemctl reload haproxy`.",
     ),
-    ("nginx", "nginx.conf", "Test it with `nginx -t`, then `nginx -s reload`."),
-    ("envoy", "envoy.yaml", "Test it with `envoy --mode validate -c FILE`, then restart Envoy."),
+    (
+        "nginx",
+        "nginx.conf",
+        "Test it with `nginx -t`, then `nginx -s reload`.",
+    ),
+    (
+        "envoy",
+        "envoy.yaml",
+        "Test it with `envoy --mode validate -c FILE`, then restart Envoy.",
+    ),
     (
         "caddy",
         "Caddyfile",
         "Test it with `caddy validate --config FILE`, then `caddy reload --config FILE`.",
     ),
-    ("traefik", "dynamic.yaml", "Traefik reloads FILE by itself, and logs what it refuses."),
+    (
+        "traefik",
+        "dynamic.yaml",
+        "Traefik reloads FILE by itself, and logs what it refuses.",
+    ),
     (
         MANIFEST,
         "fleet.yaml",
@@ -35,8 +47,9 @@ const RELOADS: [(&str, &str, &str); 6] = [
     ),
 ];
 const MANIFEST: &str = "manifest";
-const ORDINALS: [&str; 9] =
-    ["second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth"];
+const ORDINALS: [&str; 9] = [
+    "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth",
+];
 /// A mean that grows by less than this share stays as it is.
 const MEAN_SAME: f64 = 0.03;
 /// Of sentences on a terminal [characters].
@@ -59,7 +72,10 @@ impl Step {
 
 impl Drill {
     pub fn worst_first(&self) -> impl Iterator<Item = &Row> {
-        self.objective.worst_first(&self.rows).into_iter().map(|row| &self.rows[row])
+        self.objective
+            .worst_first(&self.rows)
+            .into_iter()
+            .map(|row| &self.rows[row])
     }
 
     /// The accidents that break the objective today, the worst first.
@@ -79,18 +95,28 @@ impl Drill {
 /// The three sentences, for a terminal.
 pub fn text(drill: &Drill) -> String {
     let others = [traffic(drill), servers(drill)].into_iter().flatten();
-    others.fold(accident(drill), |text, other| text + "\n" + &wrapped(&other))
+    others.fold(accident(drill), |text, other| {
+        text + "\n" + &wrapped(&other)
+    })
 }
 
 /// The first one: what hurts most, and what to do.
 pub fn accident(drill: &Drill) -> String {
-    let steps = drill.help.first().map(|best| steps(drill.file.as_ref(), &best.change));
-    let steps: String = steps.into_iter().flatten().map(|step| step.text("")).collect();
+    let steps = drill
+        .help
+        .first()
+        .map(|best| steps(drill.file.as_ref(), &best.change));
+    let steps: String = steps
+        .into_iter()
+        .flatten()
+        .map(|step| step.text(""))
+        .collect();
     let others = [outcome(drill), reload(drill)].into_iter().flatten();
     let unhelped = unhelped(drill).map(|text| wrapped(&(text + " For other accidents:")));
-    others.fold(wrapped(&worst(drill)) + &unhelped.unwrap_or_default() + &steps, |text, other| {
-        text + &wrapped(&other)
-    })
+    others.fold(
+        wrapped(&worst(drill)) + &unhelped.unwrap_or_default() + &steps,
+        |text, other| text + &wrapped(&other),
+    )
 }
 
 /// Lines end between words, but not between backticks or before a unit.
@@ -117,10 +143,17 @@ pub fn worst(drill: &Drill) -> String {
     let calm = drill.calm();
     match drill.hurting().next() {
         _ if drill.is_sick() => {
-            let what = if calm.is_steady() { figures(calm) } else { calm.status() };
+            let what = if calm.is_steady() {
+                figures(calm)
+            } else {
+                calm.status()
+            };
             format!("The fleet does badly while nothing happens ({what}).")
         }
-        None => format!("None of {} accidents breaks the objective.", drill.rows.len()),
+        None => format!(
+            "None of {} accidents breaks the objective.",
+            drill.rows.len()
+        ),
         Some(Row { accident, points }) => {
             format!(
                 "Your worst accident: {}. {}.",
@@ -137,27 +170,43 @@ pub fn outcome(drill: &Drill) -> Option<String> {
     if drill.help.is_empty() || drill.is_sick() || unhelped(drill).is_some() {
         return Some(verdict(drill));
     }
-    Some(format!("Then {}. {}", felt(drill, &worst.points[1]), verdict(drill)))
+    Some(format!(
+        "Then {}. {}",
+        felt(drill, &worst.points[1]),
+        verdict(drill)
+    ))
 }
 
 /// What is to be said before the best line, if that does not help in the worst accident.
 pub fn unhelped(drill: &Drill) -> Option<String> {
-    let worst = drill.hurting().next().filter(|_| !drill.is_sick() && !drill.help.is_empty())?;
+    let worst = drill
+        .hurting()
+        .next()
+        .filter(|_| !drill.is_sick() && !drill.help.is_empty())?;
     let helps = |help: &Help| {
-        help.cured.iter().chain(&help.eased).any(|row| drill.rows[*row].accident == worst.accident)
+        help.cured
+            .iter()
+            .chain(&help.eased)
+            .any(|row| drill.rows[*row].accident == worst.accident)
     };
     match drill.help.iter().position(helps) {
         Some(0) => None,
-        Some(other) => {
-            Some(format!("Change {} helps there, the best line does not.", letter(other + 1)))
-        }
+        Some(other) => Some(format!(
+            "Change {} helps there, the best line does not.",
+            letter(other + 1)
+        )),
         None => Some("No line was found that helps there.".to_owned()),
     }
 }
 
 pub fn capital(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+    letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(letters)
+        .collect()
 }
 
 /// What clients notice: `every fourth request fails, 6 300 in all`.
@@ -172,10 +221,18 @@ pub fn felt(drill: &Drill, point: &Point) -> String {
         let one = if fail.is_some() { "one" } else { "one request" };
         let is_first = usual(&point.scenario).ends_with(FIRST_TOKEN);
         let what = if is_first { " for its first token" } else { "" };
-        format!("{one} in 100 waits over {}{what} instead of {}", p99(point), p99(drill.calm()))
+        format!(
+            "{one} in 100 waits over {}{what} instead of {}",
+            p99(point),
+            p99(drill.calm())
+        )
     });
     let parts: Vec<String> = fail.into_iter().chain(slow).collect();
-    if parts.is_empty() { "no request fails".to_owned() } else { parts.join(", and ") }
+    if parts.is_empty() {
+        "no request fails".to_owned()
+    } else {
+        parts.join(", and ")
+    }
 }
 
 /// A share of the requests as people say it, to a tenth of itself or of all.
@@ -200,12 +257,22 @@ fn two_digits(number: f64) -> f64 {
 /// Returns `None` if there is no file, if the file has no place for the change, or if the change
 /// needs a value that only the user knows.
 pub fn edits(file: Option<&Configured>, change: &Change) -> Option<Vec<Edit>> {
-    if change.lines.iter().any(|line| line.placeholders().next().is_some()) {
+    if change
+        .lines
+        .iter()
+        .any(|line| line.placeholders().next().is_some())
+    {
         return None;
     }
     let lines = change.lines.iter();
-    let advice = lines.map(|line| Advice { text: &line.text, spot: &line.spot, path: &line.path });
-    file?.edits(&advice.collect::<Vec<_>>()).filter(|edits| !edits.is_empty())
+    let advice = lines.map(|line| Advice {
+        text: &line.text,
+        spot: &line.spot,
+        path: &line.path,
+    });
+    file?
+        .edits(&advice.collect::<Vec<_>>())
+        .filter(|edits| !edits.is_empty())
 }
 
 /// What to write where: the finished lines of the file, or else the lines and their places.
@@ -213,8 +280,9 @@ pub fn steps(file: Option<&Configured>, change: &Change) -> Vec<Step> {
     let Some((file, edits)) = file.zip(edits(file, change)) else {
         let step = |lines: &[Line]| {
             let placeholders = lines.iter().flat_map(Line::placeholders);
-            let questions: String =
-                placeholders.flat_map(|each| [". ".into(), question(each)]).collect();
+            let questions: String = placeholders
+                .flat_map(|each| [". ".into(), question(each)])
+                .collect();
             Step {
                 what: format!("Write {}{questions}:", lines[0].place),
                 lines: lines.iter().map(|line| line.text.clone()).collect(),
@@ -234,9 +302,15 @@ pub fn steps(file: Option<&Configured>, change: &Change) -> Vec<Step> {
                 format!("Change each `server` in lines {first} to {last} of {name} like the first:")
             }
         };
-        Step { what, lines: text.lines().map(str::to_owned).collect() }
+        Step {
+            what,
+            lines: text.lines().map(str::to_owned).collect(),
+        }
     };
-    edits.chunk_by(|one, next| is_server(one) && is_server(next)).map(step).collect()
+    edits
+        .chunk_by(|one, next| is_server(one) && is_server(next))
+        .map(step)
+        .collect()
 }
 
 /// Tells the user what to put in the place of a placeholder.
@@ -256,11 +330,16 @@ fn question(placeholder: Placeholder) -> String {
 fn reloads(drill: &Drill) -> Option<(&'static str, &'static str)> {
     let lines = &drill.help.first()?.change.lines;
     let scenario = &drill.calm().scenario;
-    let (system, _) = scenario.policies[0].system().filter(|_| scenario.behind.is_empty())?;
+    let (system, _) = scenario.policies[0]
+        .system()
+        .filter(|_| scenario.behind.is_empty())?;
     let is_manifest = are_pods(system.name, &scenario.servers[0])
         && lines.iter().all(|line| !line.path.is_empty());
     let system = if is_manifest { MANIFEST } else { system.name };
-    RELOADS.iter().find(|(own, ..)| *own == system).map(|(_, usual, text)| (*usual, *text))
+    RELOADS
+        .iter()
+        .find(|(own, ..)| *own == system)
+        .map(|(_, usual, text)| (*usual, *text))
 }
 
 /// What the file that gets the best line is mostly called.
@@ -277,8 +356,13 @@ pub fn reload(drill: &Drill) -> Option<String> {
 /// The sides of each film of an accident: today beside the best line. What changes more than a policy needs a film of its own.
 pub fn films(drill: &Drill, fleet: &Fleet<'_>) -> Vec<Vec<Change>> {
     let today = fleet.today.clone();
-    let Some(best) = drill.help.first() else { return vec![vec![today]] };
-    let best = Change { line: "with the change".to_owned(), ..best.change.clone() };
+    let Some(best) = drill.help.first() else {
+        return vec![vec![today]];
+    };
+    let best = Change {
+        line: "with the change".to_owned(),
+        ..best.change.clone()
+    };
     if fleet.parts(&best)[1].is_empty() && fleet.scenario.behind.is_empty() {
         vec![vec![today, best]]
     } else {
@@ -288,20 +372,33 @@ pub fn films(drill: &Drill, fleet: &Fleet<'_>) -> Vec<Vec<Change>> {
 
 /// The second one: `You carry 2.2 times today's traffic for hours.`
 pub fn traffic(drill: &Drill) -> Option<String> {
-    let Reserve { amount, curves } =
-        drill.reserves.iter().find(|own| own.amount.is_traffic && !drill.is_sick())?;
+    let Reserve { amount, curves } = drill
+        .reserves
+        .iter()
+        .find(|own| own.amount.is_traffic && !drill.is_sick())?;
     let scenario = &drill.calm().scenario;
     let today = match (&scenario.workload.closed_loop, scenario.offered_per_s()) {
         (Some(closed), _) => format!("today's {} clients", count(closed.clients.into())),
         (_, Some(rate)) => format!("today's {} requests/s", count(rate)),
         _ => "today's traffic".to_owned(),
     };
-    let time = if scenario.is_scaled() { "before new servers are there" } else { "for hours" };
+    let time = if scenario.is_scaled() {
+        "before new servers are there"
+    } else {
+        "for hours"
+    };
     let times = |policy: usize| (100.0 + curves[policy].holds) / 100.0;
     let is_less = curves.len() > 1 && times(1) < times(0);
-    let with =
-        if is_less { format!("; with that change {} times", times(1)) } else { String::new() };
-    let least = if curves[0].breaks.is_none() && !amount.is_full { "at least " } else { "" };
+    let with = if is_less {
+        format!("; with that change {} times", times(1))
+    } else {
+        String::new()
+    };
+    let least = if curves[0].breaks.is_none() && !amount.is_full {
+        "at least "
+    } else {
+        ""
+    };
     Some(if curves[0].holds > 0.0 {
         format!("You carry {least}{} times {today} {time}{with}.", times(0))
     } else {
@@ -320,7 +417,12 @@ pub fn servers(drill: &Drill) -> Option<String> {
 
 /// `34 of your 40 servers survive all that 40 survive today`; `None`: it is said elsewhere why nobody knows.
 pub fn fewest(found: &Result<Fewest, Unknown>) -> Option<String> {
-    let Fewest { own, enough, too_few, mean_ms } = match found {
+    let Fewest {
+        own,
+        enough,
+        too_few,
+        mean_ms,
+    } = match found {
         Ok(found) => found,
         Err(Unknown::Guessed | Unknown::Sick | Unknown::Proxies) => return None,
         Err(Unknown::Scaled) => {
@@ -343,12 +445,21 @@ pub fn fewest(found: &Result<Fewest, Unknown>) -> Option<String> {
             Some(count) if count == *own => format!("you need all {own} servers"),
             Some(count) => format!("it takes {count} servers"),
         };
-        let why = too_few.as_ref().map(|own| format!(" ({})", refuted(own))).unwrap_or_default();
-        return Some(format!("{needs} to survive, {more}, all that your {own} survive today{why}"));
+        let why = too_few
+            .as_ref()
+            .map(|own| format!(" ({})", refuted(own)))
+            .unwrap_or_default();
+        return Some(format!(
+            "{needs} to survive, {more}, all that your {own} survive today{why}"
+        ));
     };
     let mean = match mean_ms.zip(enough.point.mean(MEAN)) {
         Some((old, new)) if new > (1.0 + MEAN_SAME) * old => {
-            format!("goes from {} to {}; stop if it grows more", ms(old), ms(new))
+            format!(
+                "goes from {} to {}; stop if it grows more",
+                ms(old),
+                ms(new)
+            )
         }
         Some((_, new)) => format!("stays at {}; stop if it grows", ms(new)),
         None => "should stay; stop if it grows".to_owned(),

@@ -76,9 +76,14 @@ pub fn differences(
         counted(differences.len() as u64, "accident"),
         broken(0)
     );
-    let own = ["must do no harm".to_owned(), format!("breaks the objective, and not in {old}")];
+    let own = [
+        "must do no harm".to_owned(),
+        format!("breaks the objective, and not in {old}"),
+    ];
     for (why, must_hold) in own.into_iter().zip([true, false]) {
-        let failed = differences.iter().filter(|own| own.fails() && own.must_hold == must_hold);
+        let failed = differences
+            .iter()
+            .filter(|own| own.fails() && own.must_hold == must_hold);
         let failed: Vec<&str> = failed.map(|own| own.accident.as_str()).collect();
         if !failed.is_empty() {
             let _ = writeln!(text, "FAIL  {why}: {}", failed.join("; "));
@@ -92,13 +97,23 @@ pub fn differences(
         ("only in one of them", None),
     ];
     for (title, order) in titles {
-        let own = differences.iter().filter(|own| own.order() == order && own.matters());
-        for (number, Difference { accident, points, .. }) in own.enumerate() {
+        let own = differences
+            .iter()
+            .filter(|own| own.order() == order && own.matters());
+        for (
+            number,
+            Difference {
+                accident, points, ..
+            },
+        ) in own.enumerate()
+        {
             if number == 0 {
                 table.add_row([title]);
             }
             let cells = points.iter().map(|point| {
-                point.as_ref().map_or_else(String::new, |point| cell(objective, point))
+                point
+                    .as_ref()
+                    .map_or_else(String::new, |point| cell(objective, point))
             });
             table.add_row(std::iter::once(format!("  {accident}")).chain(cells));
         }
@@ -107,7 +122,9 @@ pub fn differences(
         return text + "No accident is better or worse.\n";
     }
     let point = differences.iter().find_map(|own| own.points[0].as_ref());
-    let legend = point.map(|point| legend(objective, point)).unwrap_or_default();
+    let legend = point
+        .map(|point| legend(objective, point))
+        .unwrap_or_default();
     let _ = writeln!(text, "\n{}\n{legend}", table.trim_fmt());
     text
 }
@@ -123,7 +140,11 @@ pub fn verdict(drill: &Drill) -> String {
                 .to_owned(),
             tried => format!("None of {tried} changes of the configuration helps without harm"),
         };
-        let others = if broken > 1 { format!(" in the {all}") } else { String::new() };
+        let others = if broken > 1 {
+            format!(" in the {all}")
+        } else {
+            String::new()
+        };
         return format!("{tried}{others}.");
     };
     let of_all = |count: usize| match count {
@@ -137,29 +158,48 @@ pub fn verdict(drill: &Drill) -> String {
         (cured, eased) => format!("cures {} and eases {eased}", of_all(cured)),
     };
     let lowers = |reserve: &Reserve| {
-        reserve.curves.get(1).is_some_and(|with| with.holds < reserve.curves[0].holds)
+        reserve
+            .curves
+            .get(1)
+            .is_some_and(|with| with.holds < reserve.curves[0].holds)
     };
     let costs = match &best.costs[..] {
         [] if drill.reserves.iter().any(lowers) => ", but less reserve is left".to_owned(),
         [] => ", and makes none worse".to_owned(),
         rows if rows.len() > 2 => format!(", but makes {} worse", rows.len()),
         rows => {
-            let worse: Vec<String> = rows.iter().map(|row| changed(drill, *row, 1, 1.0)).collect();
+            let worse: Vec<String> = rows
+                .iter()
+                .map(|row| changed(drill, *row, 1, 1.0))
+                .collect();
             format!(", but makes {} worse ({})", rows.len(), worse.join("; "))
         }
     };
-    let more = (2..).zip(&drill.help[1..]).find(|(_, other)| other.cured.len() > best.cured.len());
+    let more = (2..)
+        .zip(&drill.help[1..])
+        .find(|(_, other)| other.cured.len() > best.cured.len());
     let more = more.map_or_else(String::new, |(policy, other)| {
-        let risks = if other.change.risks.is_empty() { "" } else { ", with risks of its own" };
+        let risks = if other.change.risks.is_empty() {
+            ""
+        } else {
+            ", with risks of its own"
+        };
         format!(" {} cures {}{risks}.", letter(policy), other.cured.len())
     });
-    format!("This change (A) {helps}{costs}.{}{more}", risks(&best.change))
+    format!(
+        "This change (A) {helps}{costs}.{}{more}",
+        risks(&best.change)
+    )
 }
 
 /// Describes a side effect of a change in complete sentences.
 pub fn risk(risk: &Risk) -> String {
     match risk {
-        Risk::Retries { guard, attempts, measured_load } => {
+        Risk::Retries {
+            guard,
+            attempts,
+            measured_load,
+        } => {
             let measured = measured_load.as_ref().map(|load| format!(" ({load})"));
             format!(
                 "{guard} The simulation retries every request, so expect more errors than shown \
@@ -183,7 +223,11 @@ pub fn risk(risk: &Risk) -> String {
 
 /// All side effects of a change, each preceded by a space so that they can follow a sentence.
 pub fn risks(change: &Change) -> String {
-    change.risks.iter().flat_map(|each| [" ".to_owned(), risk(each)]).collect()
+    change
+        .risks
+        .iter()
+        .flat_map(|each| [" ".to_owned(), risk(each)])
+        .collect()
 }
 
 /// Says which changes a hazard rules out, and why.
@@ -218,9 +262,15 @@ pub const fn hazard(hazard: Hazard) -> &'static str {
 
 /// The section that lists the changes that safety rules exclude. Empty if there are none.
 pub fn not_recommended(drill: &Drill) -> String {
-    let paragraphs = drill.hazards.iter().map(|each| summary::wrapped(hazard(*each)));
+    let paragraphs = drill
+        .hazards
+        .iter()
+        .map(|each| summary::wrapped(hazard(*each)));
     let paragraphs: String = paragraphs.collect();
-    titled("not recommended", paragraphs.lines().map(|line| format!("  {line}\n")))
+    titled(
+        "not recommended",
+        paragraphs.lines().map(|line| format!("  {line}\n")),
+    )
 }
 
 /// That the answer rests on guesses, if so, and what is to be found out.
@@ -252,8 +302,14 @@ pub fn legend(objective: &Objective, point: &Point) -> String {
         " (twice that of the calm fleet; `[objective]` sets another)"
     };
     let is_first = usual(&point.scenario).ends_with(FIRST_TOKEN);
-    let what = if is_first { "to the first token" } else { "of those answered" };
-    let Scenario { behind, policies, .. } = &*point.scenario;
+    let what = if is_first {
+        "to the first token"
+    } else {
+        "of those answered"
+    };
+    let Scenario {
+        behind, policies, ..
+    } = &*point.scenario;
     let front = (!behind.is_empty()).then(|| {
         let servers = counted(point.scenario.configured_count().into(), "server");
         let policy = policies[point.index].name();
@@ -285,7 +341,10 @@ fn table(heads: impl Iterator<Item = String>) -> Table {
 
 fn cell(objective: &Objective, point: &Point) -> String {
     let [failed, p99, trouble] = figures(objective, point);
-    format!("{} {failed:>6} {p99:>7} {trouble:>5}", objective.mark(point).sign())
+    format!(
+        "{} {failed:>6} {p99:>7} {trouble:>5}",
+        objective.mark(point).sign()
+    )
 }
 
 fn accidents(drill: &Drill) -> Table {
@@ -299,15 +358,27 @@ fn accidents(drill: &Drill) -> Table {
 }
 
 pub fn names(drill: &Drill, rows: &[usize]) -> String {
-    let names = rows.iter().take(NAMES_MAX).map(|row| drill.rows[*row].accident.name.as_str());
+    let names = rows
+        .iter()
+        .take(NAMES_MAX)
+        .map(|row| drill.rows[*row].accident.name.as_str());
     let more = rows.len().saturating_sub(NAMES_MAX);
-    let more = if more > 0 { format!("; and {more} more") } else { String::new() };
+    let more = if more > 0 {
+        format!("; and {more} more")
+    } else {
+        String::new()
+    };
     names.collect::<Vec<_>>().join("; ") + &more
 }
 
 /// What a line cures, eases and costs, and its risks: each a word and a text.
 pub fn effects(drill: &Drill, policy: usize) -> Vec<(&'static str, String)> {
-    let Help { change, cured, eased, costs } = &drill.help[policy - 1];
+    let Help {
+        change,
+        cured,
+        eased,
+        costs,
+    } = &drill.help[policy - 1];
     let changed = |rows: &[usize], sign: f64| {
         let texts = rows.iter().map(|row| changed(drill, *row, policy, sign));
         texts.collect::<Vec<_>>().join("; ")
@@ -318,7 +389,10 @@ pub fn effects(drill: &Drill, policy: usize) -> Vec<(&'static str, String)> {
         ("costs", changed(costs, 1.0)),
         ("risks", risks(change).trim_start().to_owned()),
     ];
-    effects.into_iter().filter(|(_, text)| !text.is_empty()).collect()
+    effects
+        .into_iter()
+        .filter(|(_, text)| !text.is_empty())
+        .collect()
 }
 
 /// The lines of a change, place by place.
@@ -334,7 +408,11 @@ fn pasted(policy: usize, steps: &[Step]) -> String {
 /// Nothing without lines.
 fn titled(title: &str, lines: impl Iterator<Item = String>) -> String {
     let lines: String = lines.collect();
-    if lines.is_empty() { lines } else { format!("{title}\n{lines}") }
+    if lines.is_empty() {
+        lines
+    } else {
+        format!("{title}\n{lines}")
+    }
 }
 
 /// The lines to paste, and what they do.
@@ -353,8 +431,12 @@ fn lines(drill: &Drill) -> String {
 /// The lines that are no part of any advice.
 fn others(drill: &Drill) -> String {
     let is_advised = |change: &&Change| {
-        let has_all =
-            |help: &Help| change.lines.iter().all(|line| help.change.lines.contains(line));
+        let has_all = |help: &Help| {
+            change
+                .lines
+                .iter()
+                .all(|line| help.change.lines.contains(line))
+        };
         drill.help.iter().any(has_all)
     };
     let others = drill.tried.iter().filter(|change| !is_advised(change));
@@ -368,24 +450,44 @@ fn changed(drill: &Drill, row: usize, policy: usize, sign: f64) -> String {
     let [today, changed] = [0, policy].map(|policy| &points[policy]);
     let [old, new] = [today, changed].map(|point| figures(&drill.objective, point));
     let name = &accident.name;
-    let [slower, than] = if sign > 0.0 { [changed, today] } else { [today, changed] };
+    let [slower, than] = if sign > 0.0 {
+        [changed, today]
+    } else {
+        [today, changed]
+    };
     let has_more = search::fails_more(than, slower);
     let [old_ns, new_ns] = [today, changed].map(|point| drill.objective.trouble_ns(point));
-    let agrees = if sign > 0.0 { new_ns >= old_ns } else { new_ns <= old_ns };
+    let agrees = if sign > 0.0 {
+        new_ns >= old_ns
+    } else {
+        new_ns <= old_ns
+    };
     if accident.counts_after && has_more && agrees {
         let counted_ns = today.scenario.duration_ns - today.scenario.warmup_ns;
         let more_ns = (failed(changed) - failed(today)).abs() * counted_ns as f64;
         let longer = if sign > 0.0 { "longer" } else { "shorter" };
         return format!("{name}: the outage is {} {longer}", rounded(more_ns));
     }
-    let late = |point| drill.objective.late(point).filter(|_| sign < 0.0 && !has_more);
+    let late = |point| {
+        drill
+            .objective
+            .late(point)
+            .filter(|_| sign < 0.0 && !has_more)
+    };
     if let (Some(old), Some(new)) = (late(today), late(changed)) {
-        return format!("{name}: {} begin too late instead of {}", share(new), share(old));
+        return format!(
+            "{name}: {} begin too late instead of {}",
+            share(new),
+            share(old)
+        );
     }
     let figure = match () {
         () if has_more => 0,
         () if search::is_slower(than, slower) => 1,
-        () => (0..3).rev().find(|figure| old[*figure] != new[*figure]).unwrap_or(0),
+        () => (0..3)
+            .rev()
+            .find(|figure| old[*figure] != new[*figure])
+            .unwrap_or(0),
     };
     let [old, new] =
         [&old[figure], &new[figure]].map(|own| if own.is_empty() { "0 s" } else { own });
@@ -427,7 +529,10 @@ pub fn forgotten(drill: &Drill) -> String {
             "every process starts anew, drained or not: what it kept for a session, such as a cart, is gone"
                 .to_owned()
         });
-        let adds = row.accident.kinds().any(|kind| matches!(kind, FaultKind::Add { .. }));
+        let adds = row
+            .accident
+            .kinds()
+            .any(|kind| matches!(kind, FaultKind::Add { .. }));
         let is_idle = adds && mean(row, "idle_servers").is_some_and(|idle| idle >= 1.0);
         let idle = is_idle.then(|| {
             let helps = match row.points[0].config().plain() {
@@ -438,32 +543,58 @@ pub fn forgotten(drill: &Drill) -> String {
             };
             format!("it gets no request, since every prompt has a server that knows it{helps}")
         });
-        let told: Vec<String> = begins.into_iter().chain(moved).chain(found).chain(idle).collect();
+        let told: Vec<String> = begins
+            .into_iter()
+            .chain(moved)
+            .chain(found)
+            .chain(idle)
+            .collect();
         (!told.is_empty()).then(|| format!("  {}: {}\n", row.accident.name, told.join("; ")))
     };
     let usual = if hits > 0.0 {
-        format!(" (while nothing happens {} find what they need)", share(hits))
+        format!(
+            " (while nothing happens {} find what they need)",
+            share(hits)
+        )
     } else {
         String::new()
     };
-    titled(&format!("what servers forget{usual}"), drill.rows.iter().filter_map(line))
+    titled(
+        &format!("what servers forget{usual}"),
+        drill.rows.iter().filter_map(line),
+    )
 }
 
 pub fn reserves(drill: &Drill) -> String {
     if drill.guesses.iter().any(|(guess, _)| guess.ask.is_some()) {
         return "reserve until the objective breaks\n  unknown: it is a guess how busy the servers are\n".to_owned();
     }
-    let line = |Reserve { amount: Amount { unit, may, is_full, .. }, curves }: &Reserve| {
+    let line = |Reserve {
+                    amount:
+                        Amount {
+                            unit, may, is_full, ..
+                        },
+                    curves,
+                }: &Reserve| {
         let is_whole = |curve: &Curve| curve.breaks.is_none();
         let held = curves.iter().map(|curve| {
-            let most = if is_whole(curve) && !is_full { "at least " } else { "" };
+            let most = if is_whole(curve) && !is_full {
+                "at least "
+            } else {
+                ""
+            };
             format!("{most}{}{unit}", curve.holds)
         });
         let held: Vec<String> = held.collect();
         let with = held.get(1).filter(|with| **with != held[0]);
         let with = with.map_or_else(String::new, |with| format!(", with A {with}"));
         let is_full = *is_full && curves.iter().any(is_whole);
-        let with = with + if is_full { "; beyond, servers are over 90 % busy" } else { "" };
+        let with = with
+            + if is_full {
+                "; beyond, servers are over 90 % busy"
+            } else {
+                ""
+            };
         let points = curves[0]
             .points
             .iter()
@@ -471,27 +602,45 @@ pub fn reserves(drill: &Drill) -> String {
         let points = points.collect::<Vec<_>>().join("; ");
         format!("  {may}: {}{with}\n     today {points}\n", held[0])
     };
-    titled("reserve until the objective breaks", drill.reserves.iter().map(line))
+    titled(
+        "reserve until the objective breaks",
+        drill.reserves.iter().map(line),
+    )
 }
 
 /// `with 27: a server hangs: 1.2 % fail, p99 410 ms`
 pub(super) fn refuted((accident, Found { count, point }): &(String, Found)) -> String {
     let is_closed = point.scenario.workload.closed_loop.is_some();
     let answers = point.mean("goodput_per_s").filter(|_| is_closed);
-    let answers = answers.map(|own| format!(", {own:.0} answers/s")).unwrap_or_default();
-    format!("with {count}: {accident}: {}{answers}", judge::figures(point))
+    let answers = answers
+        .map(|own| format!(", {own:.0} answers/s"))
+        .unwrap_or_default();
+    format!(
+        "with {count}: {accident}: {}{answers}",
+        judge::figures(point)
+    )
 }
 
 /// How few servers are enough, and why no fewer are.
 pub fn servers(drill: &Drill) -> String {
     let line = |found: &Result<Fewest, Unknown>| {
-        let Fewest { enough, too_few, .. } = found.as_ref().ok()?;
-        let with =
-            if drill.help.is_empty() { "today".to_owned() } else { format!("with {}", letter(1)) };
-        let enough = enough.as_ref().map_or("no number".to_owned(), |own| own.count.to_string());
+        let Fewest {
+            enough, too_few, ..
+        } = found.as_ref().ok()?;
+        let with = if drill.help.is_empty() {
+            "today".to_owned()
+        } else {
+            format!("with {}", letter(1))
+        };
+        let enough = enough
+            .as_ref()
+            .map_or("no number".to_owned(), |own| own.count.to_string());
         let too_few = too_few.as_ref().map(refuted);
         let untried = "fewer would be over 90 % busy, or less than half of today's";
-        Some(format!("  {with}: {enough}; {}\n", too_few.as_deref().unwrap_or(untried)))
+        Some(format!(
+            "  {with}: {enough}; {}\n",
+            too_few.as_deref().unwrap_or(untried)
+        ))
     };
     let title = "fewest servers, with 20 % more traffic but the same peaks; what hurts now must not get worse";
     titled(title, drill.fewest.iter().filter_map(line))
@@ -518,5 +667,8 @@ pub fn guesses(drill: &Drill, with_keys: bool) -> String {
         let key = key.map_or_else(String::new, |key| format!(" (`{key}`)"));
         format!("  {}{key}{otherwise}\n", guess.text)
     };
-    titled("assumed, since the file does not say it", drill.guesses.iter().map(line))
+    titled(
+        "assumed, since the file does not say it",
+        drill.guesses.iter().map(line),
+    )
 }

@@ -26,11 +26,20 @@ impl Axis {
     fn new(low: f64, high: f64) -> Self {
         let [first, last] = [low.log10().floor(), high.log10().floor() + 1.0].map(|p| p as i32);
         let powers = (first..=last).map(|power| 10_f64.powi(power));
-        let numbers: Vec<f64> =
-            powers.flat_map(|power| [power, 2.0 * power, 5.0 * power]).collect();
-        let start = numbers.iter().rposition(|number| *number <= low).unwrap_or(0);
-        let beyond = numbers[start + 1..].iter().position(|number| *number >= high).unwrap_or(0);
-        Self { marks: numbers[start..=start + 1 + beyond].to_vec() }
+        let numbers: Vec<f64> = powers
+            .flat_map(|power| [power, 2.0 * power, 5.0 * power])
+            .collect();
+        let start = numbers
+            .iter()
+            .rposition(|number| *number <= low)
+            .unwrap_or(0);
+        let beyond = numbers[start + 1..]
+            .iter()
+            .position(|number| *number >= high)
+            .unwrap_or(0);
+        Self {
+            marks: numbers[start..=start + 1 + beyond].to_vec(),
+        }
     }
 
     /// Where a number lies: 0 at the first mark, 1 at the last. What lies beyond an end is put there.
@@ -43,17 +52,22 @@ impl Axis {
     pub fn labelled(&self) -> impl Iterator<Item = f64> {
         let is_crowded = self.marks.len() > LABELS_MAX;
         let is_power = |mark: &f64| (mark.log10() - mark.log10().round()).abs() < 1e-9;
-        self.marks.iter().copied().filter(move |mark| !is_crowded || is_power(mark))
+        self.marks
+            .iter()
+            .copied()
+            .filter(move |mark| !is_crowded || is_power(mark))
     }
 }
 
 /// An axis for latencies [ns]; `None` if nothing was recorded.
 pub fn axis<'h>(histograms: impl Iterator<Item = &'h Histogram<u64>>) -> Option<Axis> {
-    let ends = histograms.filter(|histogram| !histogram.is_empty()).map(|histogram| {
-        // A histogram gives the largest value of a bucket, which may lie above a round end of the axis.
-        let longest = histogram.lowest_equivalent(histogram.max());
-        [histogram.value_at_quantile(FASTEST), longest].map(|end| end.max(1))
-    });
+    let ends = histograms
+        .filter(|histogram| !histogram.is_empty())
+        .map(|histogram| {
+            // A histogram gives the largest value of a bucket, which may lie above a round end of the axis.
+            let longest = histogram.lowest_equivalent(histogram.max());
+            [histogram.value_at_quantile(FASTEST), longest].map(|end| end.max(1))
+        });
     let [low, high] = ends.reduce(|[low, high], [l, h]| [low.min(l), high.max(h)])?;
     Some(Axis::new(low as f64, high as f64))
 }
@@ -72,7 +86,9 @@ pub fn shares(histogram: &Histogram<u64>, axis: &Axis, parts: usize) -> Vec<f64>
 /// The share that is drawn as high as there is room. It is the largest one, but not if a single policy is far above the
 /// others, as when it leaves most requests to the timeout: the others would have no shape.
 pub fn highest<'s>(all: impl IntoIterator<Item = &'s Vec<f64>>) -> f64 {
-    let highest = all.into_iter().map(|shares| shares.iter().copied().fold(0.0, f64::max));
+    let highest = all
+        .into_iter()
+        .map(|shares| shares.iter().copied().fold(0.0, f64::max));
     let mut highest: Vec<f64> = highest.filter(|share| *share > 0.0).collect();
     highest.sort_by(f64::total_cmp);
     highest[highest.len() - 1].min(2.0 * highest[(highest.len() - 1) / 2])
@@ -86,7 +102,11 @@ pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
     let shares = |(_, histogram): &(&str, Histogram<u64>)| shares(histogram, &axis, WIDTH);
     let all: Vec<Vec<f64>> = distributions.iter().map(shares).collect();
     let highest = highest(&all);
-    let label_width = distributions.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
+    let label_width = distributions
+        .iter()
+        .map(|(label, _)| label.len())
+        .max()
+        .unwrap_or(0);
     let mut text = format!("latency of requests on one scale; {MARK} marks p50 and p99\n");
     for ((label, histogram), shares) in distributions.iter().zip(all) {
         let block = |share: f64| BLOCKS[(8.0 * (share / highest).min(1.0)).ceil() as usize];
@@ -130,7 +150,11 @@ mod tests {
             (1.0, 1e4, &[1.0, 10.0, 100.0, 1_000.0, 10_000.0]),
         ] {
             let axis = Axis::new(low, high);
-            assert!(axis.labelled().eq(marks.iter().copied()), "{:?}", axis.marks);
+            assert!(
+                axis.labelled().eq(marks.iter().copied()),
+                "{:?}",
+                axis.marks
+            );
             assert!(axis.place(-1.0) < 1e-9 && axis.place(1e9) > 1.0 - 1e-9);
         }
         assert!((Axis::new(1.0, 1e4).place(100.0) - 0.5).abs() < 1e-9);
@@ -140,7 +164,10 @@ mod tests {
     fn any_latency_can_be_drawn() {
         assert_eq!(latencies(&[]), "");
         for values in [&[0][..], &[1], &[u64::MAX], &[0, u64::MAX], &[5, 5, 5]] {
-            assert!(latencies(&[("x", histogram(values))]).contains(MARK), "{values:?}");
+            assert!(
+                latencies(&[("x", histogram(values))]).contains(MARK),
+                "{values:?}"
+            );
         }
     }
 }

@@ -17,9 +17,15 @@ pub type Source<'a> = (&'a Path, &'a str);
 
 /// All errors of a `sweep` file and its `base`; for a scenario, both are the same file.
 pub fn failure(base: Source, sweep: Source, errors: &[ConfigError]) -> Failure {
-    let texts: String = errors.iter().map(|error| render(base, sweep, error) + "\n\n").collect();
+    let texts: String = errors
+        .iter()
+        .map(|error| render(base, sweep, error) + "\n\n")
+        .collect();
     let count = number::counted(errors.len() as u64, "error");
-    Failure { code: EXIT_BAD_INPUT, text: format!("{texts}{}: {count}\n", sweep.0.display()) }
+    Failure {
+        code: EXIT_BAD_INPUT,
+        text: format!("{texts}{}: {count}\n", sweep.0.display()),
+    }
 }
 
 /// The same errors as `{"errors": [...]}`. Lines and columns (characters) count from 1, and ends are excluded; `null` if
@@ -28,7 +34,11 @@ pub fn json(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
     let error = |error: &ConfigError| {
         let (file, text) = source(base, sweep, error);
         let in_file = !matches!(error.origin, Origin::Override(_));
-        let span = error.span.as_ref().filter(|_| in_file).map(|span| visible(text, span));
+        let span = error
+            .span
+            .as_ref()
+            .filter(|_| in_file)
+            .map(|span| visible(text, span));
         let start = span.as_ref().map(|span| place(text, span.start));
         let end = span.map(|span| place(text, span.end));
         json!({
@@ -62,7 +72,13 @@ fn source<'a>(base: Source<'a>, sweep: Source<'a>, error: &'a ConfigError) -> So
 }
 
 fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
-    let ConfigError { span, found, allowed, fix, .. } = error;
+    let ConfigError {
+        span,
+        found,
+        allowed,
+        fix,
+        ..
+    } = error;
     let (path, text) = source(base, sweep, error);
     let path = path.to_string_lossy();
     let mut group = Group::with_title(Level::ERROR.primary_title(error.to_string()));
@@ -108,20 +124,34 @@ mod tests {
         for (end, _) in text.char_indices() {
             let file = ("x.toml".as_ref(), &text[..end]);
             let errors = errors(file.1);
-            assert!(errors.iter().all(|error| render(file, file, error).contains("x.toml")));
+            assert!(
+                errors
+                    .iter()
+                    .all(|error| render(file, file, error).contains("x.toml"))
+            );
             let listed = json(file, file, &errors);
-            assert_eq!(listed["errors"].as_array().map(Vec::len), Some(errors.len()));
+            assert_eq!(
+                listed["errors"].as_array().map(Vec::len),
+                Some(errors.len())
+            );
         }
     }
 
     #[test]
     fn places_count_characters() {
         let text = "name = \"x\"\nduration = \"1s\"\n\"sp\u{e9}ed\" = 1\nseed = \"\"\"\n1\"\"\"\n";
-        let found = json(("x.toml".as_ref(), text), ("x.toml".as_ref(), text), &errors(text));
+        let found = json(
+            ("x.toml".as_ref(), text),
+            ("x.toml".as_ref(), text),
+            &errors(text),
+        );
         for (title, expected) in [
             ("servers: is missing", [None; 4]),
             ("sp\u{e9}ed: unknown key", [3, 1, 3, 8].map(Some)),
-            ("seed: must be a whole number, not a text", [4, 8, 5, 5].map(Some)),
+            (
+                "seed: must be a whole number, not a text",
+                [4, 8, 5, 5].map(Some),
+            ),
         ] {
             let mut errors = found["errors"].as_array().into_iter().flatten();
             let error = errors.find(|error| error["text"] == title).expect(title);

@@ -18,15 +18,27 @@ const FEATURES: [(Feature, &str); 16] = [
     (|s| !s.is_calm(), "detection_ms_mean false_failures_total"),
     (|s| s.health.outlier_ejection.is_some(), "ejections_total"),
     (|s| s.reports.trust.is_some(), "quarantines_total"),
-    (|s| s.workload.attempts.retries.max > 0, "retried_total retries_denied_total amplification"),
-    (|s| s.workload.attempts.hedge.is_some(), "hedged_total hedges_denied_total"),
+    (
+        |s| s.workload.attempts.retries.max > 0,
+        "retried_total retries_denied_total amplification",
+    ),
+    (
+        |s| s.workload.attempts.hedge.is_some(),
+        "hedged_total hedges_denied_total",
+    ),
     (
         |s| !s.zone_names().is_empty(),
         "cross_zone_share cross_zone_price_month zone_utilisation_max",
     ),
     (Scenario::nodes_talk, "control_bytes_per_s"),
-    (|s| s.membership.is_some(), "members_known_ms_mean false_deaths_total"),
-    (Scenario::is_scaled, "servers_mean servers_max short_of_servers_s"),
+    (
+        |s| s.membership.is_some(),
+        "members_known_ms_mean false_deaths_total",
+    ),
+    (
+        Scenario::is_scaled,
+        "servers_mean servers_max short_of_servers_s",
+    ),
     (|s| s.subset.is_some(), "connections_cv"),
     (|s| s.workload.sessions.is_some(), "moved_share"),
     (Scenario::has_memory, "hit_share"),
@@ -35,7 +47,10 @@ const FEATURES: [(Feature, &str); 16] = [
         "first_token_ms_p50 first_token_ms_p99 token_gap_ms_p50 output_tokens_per_s",
     ),
     (|s| s.workload.goals.is_some(), "goodput_per_s"),
-    (|s| s.workload.attempts.connections.is_some(), "idle_servers connections_opened_total"),
+    (
+        |s| s.workload.attempts.connections.is_some(),
+        "idle_servers connections_opened_total",
+    ),
     (
         |s| s.has_handshakes() && s.workload.attempts.connections.is_none(),
         "connections_opened_total",
@@ -58,14 +73,19 @@ pub fn of_run(scenario: &Scenario, mean: impl Fn(&Metric) -> Option<f64>) -> Vec
 
 /// The metrics that are about what the scenario uses.
 pub fn of_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric> {
-    let kinds: Vec<_> = (0..scenario.policies.len()).map(|p| scenario.under(p)).collect();
-    let used = FEATURES.iter().filter(move |(is_used, _)| kinds.iter().any(|s| is_used(s)));
+    let kinds: Vec<_> = (0..scenario.policies.len())
+        .map(|p| scenario.under(p))
+        .collect();
+    let used = FEATURES
+        .iter()
+        .filter(move |(is_used, _)| kinds.iter().any(|s| is_used(s)));
     let of_kinds = match scenario.workload.tokens {
         Some(_) => ["goodput_per_s", "first_token_ms_p50", "first_token_ms_p99"],
         None => ["success_rate", "latency_ms_p50", "latency_ms_p99"],
     };
     let of_kind = move |kind| of_kinds.map(|own| metric(&format!("{kind}.{own}")));
-    used.flat_map(|(_, names)| all(names)).chain(scenario.kind_names().flat_map(of_kind).flatten())
+    used.flat_map(|(_, names)| all(names))
+        .chain(scenario.kind_names().flat_map(of_kind).flatten())
 }
 
 /// The metric that a user names.
@@ -77,8 +97,11 @@ pub fn named(name: &str, scenario: &Scenario) -> Result<&'static Metric, String>
     let names = METRICS.iter().map(|metric| metric.name.to_owned());
     let similar: Vec<String> = match name.rsplit_once('.') {
         Some((_, own)) => {
-            let names =
-                scenario.behind.iter().map(|fleet| &*fleet.name).chain(scenario.kind_names());
+            let names = scenario
+                .behind
+                .iter()
+                .map(|fleet| &*fleet.name)
+                .chain(scenario.kind_names());
             let names = names.map(|whose| format!("{whose}.{own}"));
             names.filter(|name| is_known(name)).collect()
         }
@@ -106,8 +129,14 @@ mod tests {
                 "workload.retries = { max = 1 }\n",
                 "retried_total retries_denied_total amplification",
             ),
-            ("workload.hedge = { after = '1ms' }\n", "hedged_total hedges_denied_total"),
-            ("nodes.count = 2\ngossip.interval = '1s'\n", "control_bytes_per_s"),
+            (
+                "workload.hedge = { after = '1ms' }\n",
+                "hedged_total hedges_denied_total",
+            ),
+            (
+                "nodes.count = 2\ngossip.interval = '1s'\n",
+                "control_bytes_per_s",
+            ),
             (
                 "[[faults]]\nat = '500ms'\ncrash = { servers = '0..1' }\n",
                 "detection_ms_mean false_failures_total",

@@ -22,7 +22,11 @@ pub const EXIT_TEMPORARY: u8 = 75;
 pub fn table(rows: impl Iterator<Item: Into<Row>>, numbers: Range<usize>) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).add_rows(rows);
-    for column in table.column_iter_mut().take(numbers.end).skip(numbers.start) {
+    for column in table
+        .column_iter_mut()
+        .take(numbers.end)
+        .skip(numbers.start)
+    {
         column.set_cell_alignment(CellAlignment::Right);
     }
     table
@@ -38,7 +42,10 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(code: u8, error: &dyn Display) -> Self {
-        Self { code, text: format!("error: {error}\n") }
+        Self {
+            code,
+            text: format!("error: {error}\n"),
+        }
     }
 }
 
@@ -56,6 +63,13 @@ impl From<io::Error> for Failure {
 
 impl From<StoreError> for Failure {
     fn from(error: StoreError) -> Self {
-        Self::new(if error.is_temporary() { EXIT_TEMPORARY } else { EXIT_BAD_INPUT }, &error)
+        Self::new(
+            if error.is_temporary() {
+                EXIT_TEMPORARY
+            } else {
+                EXIT_BAD_INPUT
+            },
+            &error,
+        )
     }
 }

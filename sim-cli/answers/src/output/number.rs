@@ -7,7 +7,11 @@ pub use sim_core::base::time::show as duration;
 /// A mean and, if it is known, `±` the half-width of its confidence interval with two digits. A lower bound of a time
 /// [ms] has its unit: `> 5.0 s`.
 pub fn estimate(interval: &Interval, unit: &str) -> String {
-    let Interval { mean, half_width, is_lower_bound } = *interval;
+    let Interval {
+        mean,
+        half_width,
+        is_lower_bound,
+    } = *interval;
     match half_width {
         _ if is_lower_bound && mean < 1e3 => format!("> {:.0} ms", mean.floor()),
         _ if is_lower_bound => format!("> {:.1} s", (mean / 100.0).floor() / 10.0),
@@ -44,7 +48,11 @@ pub fn plain(value: f64, unit: &str) -> String {
 pub fn percent(share: f64, difference: f64) -> String {
     let percent = 100.0 * share;
     let is_whole = percent.fract() == 0.0 || is_rounding(difference, 1.0);
-    let decimals = if is_whole { 0 } else { decimals(100.0 * difference, 2) };
+    let decimals = if is_whole {
+        0
+    } else {
+        decimals(100.0 * difference, 2)
+    };
     format!("{percent:.decimals$} %")
 }
 
@@ -54,7 +62,11 @@ pub fn count(mean: f64) -> String {
         return format!("{mean:.1}");
     }
     let digits = format!("{mean:.0}");
-    let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
+    let groups = digits
+        .as_bytes()
+        .rchunks(3)
+        .rev()
+        .map(String::from_utf8_lossy);
     groups.collect::<Vec<_>>().join(" ")
 }
 
@@ -84,7 +96,14 @@ mod tests {
     #[test]
     fn numbers_have_as_many_digits_as_they_need() {
         let with = |mean, half_width, is_lower_bound| {
-            estimate(&Interval { mean, half_width, is_lower_bound }, "ms")
+            estimate(
+                &Interval {
+                    mean,
+                    half_width,
+                    is_lower_bound,
+                },
+                "ms",
+            )
         };
         let interval = |mean, half_width| with(mean, half_width, false);
         for (found, expected) in [

@@ -19,10 +19,12 @@ const SCRIPTS: [(&str, &str); 11] = files!("picture.js" "film.js" "program.js" "
 
 /// The document with the files that it names.
 pub fn whole(document: &str) -> String {
-    let styled = STYLES.iter().fold(document.to_owned(), |document, (name, style)| {
-        let link = format!("<link rel=\"stylesheet\" href=\"{name}\">");
-        document.replace(&link, &format!("<style>{style}</style>"))
-    });
+    let styled = STYLES
+        .iter()
+        .fold(document.to_owned(), |document, (name, style)| {
+            let link = format!("<link rel=\"stylesheet\" href=\"{name}\">");
+            document.replace(&link, &format!("<style>{style}</style>"))
+        });
     SCRIPTS.iter().fold(styled, |document, (name, script)| {
         let element = format!("<script src=\"{name}\"></script>");
         document.replace(&element, &format!("<script>{script}</script>"))
@@ -33,7 +35,10 @@ pub fn whole(document: &str) -> String {
 pub fn security_policy(document: &str) -> String {
     let hashes = |element: &str| -> String {
         let (start, end) = (format!("<{element}>"), format!("</{element}>"));
-        let blocks = document.split(&start).skip(1).filter_map(|rest| rest.split_once(&end));
+        let blocks = document
+            .split(&start)
+            .skip(1)
+            .filter_map(|rest| rest.split_once(&end));
         let hash = |(block, _): (&str, &str)| {
             format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(block)))
         };
@@ -54,14 +59,24 @@ mod tests {
     #[test]
     fn each_fault_has_words_in_the_picture() {
         for kind in sim_core::config::FaultKind::WORDS {
-            assert!(include_str!("picture.js").contains(&format!("{kind}: '")), "{kind}");
+            assert!(
+                include_str!("picture.js").contains(&format!("{kind}: '")),
+                "{kind}"
+            );
         }
     }
 
     #[test]
     fn the_page_is_whole_and_its_policy_names_each_part() {
         let page = whole(PAGE);
-        for outside in ["src=\"", ".css\"", "http://", "https://", " style=\"", " onclick="] {
+        for outside in [
+            "src=\"",
+            ".css\"",
+            "http://",
+            "https://",
+            " style=\"",
+            " onclick=",
+        ] {
             assert!(!page.contains(outside), "{outside}");
         }
         for (name, _) in STYLES.iter().chain(&SCRIPTS) {

@@ -15,7 +15,11 @@ pub fn settings(answer: &str) -> Result<[String; 2], String> {
     }
     let parts = || answer.split([' ', ',']).filter(|part| !part.is_empty());
     let pairs = || parts().filter_map(|part| part.split_once('='));
-    let given = |key| pairs().find(|(name, _)| *name == key).map(|(_, given)| value(given));
+    let given = |key| {
+        pairs()
+            .find(|(name, _)| *name == key)
+            .map(|(_, given)| value(given))
+    };
     let mut names = parts().filter(|part| !part.contains('='));
     let name = names.next().unwrap_or("database");
     let is_known = pairs().all(|(key, _)| KEYS.contains(&key)) && names.next().is_none();
@@ -35,8 +39,10 @@ pub fn settings(answer: &str) -> Result<[String; 2], String> {
             (cores, all.saturating_sub(working).to_string())
         }
         (None, None) => {
-            return Err("cores is missing: how many queries can it work on at once? Write cores=8"
-                .to_owned());
+            return Err(
+                "cores is missing: how many queries can it work on at once? Write cores=8"
+                    .to_owned(),
+            );
         }
     };
     let pool = given("pool").unwrap_or_else(|| value("unlimited"));

@@ -11,8 +11,14 @@ use super::{Form, fill, value};
 /// tokens of a request, which depends on how they are started.
 /// Qwen: llm-d guides/recipes/router/calibration; Llama: llm-d-benchmark, ladders of 2025.
 const MEASURED: [(&str, [&str; 5]); 2] = [
-    ("qwen3-32b on 2 h100", ["15928/s", "15.5ms", "40us", "320000", ANY]),
-    ("llama-70b on 4 h100", ["11500/s", "21ms", "25us", "461376", ANY]),
+    (
+        "qwen3-32b on 2 h100",
+        ["15928/s", "15.5ms", "40us", "320000", ANY],
+    ),
+    (
+        "llama-70b on 4 h100",
+        ["11500/s", "21ms", "25us", "461376", ANY],
+    ),
 ];
 
 const ANY: &str = "inf";
@@ -31,7 +37,11 @@ const OTHERS: [&str; 8] = [
 /// A run waits so long for each token of the last answers, ten times what is usual [s].
 const TOKEN_S: f64 = 0.2;
 
-pub const FORM: Form<10> = Form { name: "llm", may_miss: &["policy", "nodes.count"], file };
+pub const FORM: Form<10> = Form {
+    name: "llm",
+    may_miss: &["policy", "nodes.count"],
+    file,
+};
 
 /// What the servers can do, and what they get.
 pub fn load(scenario: &Scenario) -> String {
@@ -45,23 +55,41 @@ pub fn load(scenario: &Scenario) -> String {
 /// The two parts of `150 x 6000`; `None`: nothing.
 fn product<'a>(answer: &'a str, example: &str) -> Result<Option<(&'a str, &'a str)>, String> {
     let is_zero = |part: &str| part.trim_end_matches(char::is_alphabetic).parse() == Ok(0.0);
-    match answer.split_once(['x', '×']).map(|(count, each)| (count.trim(), each.trim())) {
+    match answer
+        .split_once(['x', '×'])
+        .map(|(count, each)| (count.trim(), each.trim()))
+    {
         _ if [NOTHING, "0"].contains(&answer) => Ok(None),
-        Some(parts) if <[_; 2]>::from(parts).into_iter().any(is_zero) => {
-            Err(format!("needs two parts above 0, such as {example}; or write {NOTHING}"))
-        }
-        None => Err(format!("needs two parts, such as {example}; or write {NOTHING}")),
+        Some(parts) if <[_; 2]>::from(parts).into_iter().any(is_zero) => Err(format!(
+            "needs two parts above 0, such as {example}; or write {NOTHING}"
+        )),
+        None => Err(format!(
+            "needs two parts, such as {example}; or write {NOTHING}"
+        )),
         parts => Ok(parts),
     }
 }
 
 /// The scenario file of these answers, or what is wrong with one.
 fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String, String> {
-    let [router, gateways, servers, requests, shared, prompt, output, chat, model, goal] = answers;
+    let [
+        router,
+        gateways,
+        servers,
+        requests,
+        shared,
+        prompt,
+        output,
+        chat,
+        model,
+        goal,
+    ] = answers;
     let today = router.to_lowercase().replace([' ', '-'], "_");
     if PolicyConfig::called(&today).is_none() {
         let known = OTHERS.join(", ");
-        return Err(format!("is not known; write {known}, or another of `lbsim list systems`"));
+        return Err(format!(
+            "is not known; write {known}, or another of `lbsim list systems`"
+        ));
     }
     if requests.contains('%') {
         return Err(
@@ -75,10 +103,21 @@ fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String,
     // Without any, each prompt begins in its own way.
     let (documents, size) = shared.unwrap_or(("1000000000", "1"));
     // Each document is read several times, and each chat goes on.
-    let mut again_s = shared.and_then(|_| documents.parse::<f64>().ok()).unwrap_or(0.0) / rate;
+    let mut again_s = shared
+        .and_then(|_| documents.parse::<f64>().ok())
+        .unwrap_or(0.0)
+        / rate;
     let (chat, mut chats) = (product(chat, "8 x 30s")?, String::new());
     let shared_size = shared.map_or("0", |(_, size)| size);
-    check_length(longest, [shared_size, prompt, output, chat.map_or("1", |(count, _)| count)])?;
+    check_length(
+        longest,
+        [
+            shared_size,
+            prompt,
+            output,
+            chat.map_or("1", |(count, _)| count),
+        ],
+    )?;
     if let Some((questions, apart)) = chat {
         let problem = |_| format!("{apart} is no time from one question to the next, such as 30s");
         let apart_s = seconds(parse_duration(apart).map_err(problem)?);
@@ -89,7 +128,9 @@ fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String,
         again_s = again_s.max(apart_s);
     }
     let warmup_s = (5.0 * again_s).clamp(60.0, 600.0).ceil();
-    let drain_s = (TOKEN_S * output.parse::<f64>().unwrap_or(0.0)).max(60.0).ceil();
+    let drain_s = (TOKEN_S * output.parse::<f64>().unwrap_or(0.0))
+        .max(60.0)
+        .ceil();
     let written = [
         ("DURATION", format!("\"{}s\"", warmup_s + 200.0)),
         ("WARMUP", format!("\"{warmup_s}s\"")),
@@ -116,8 +157,9 @@ fn file(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String,
 
 /// Servers refuse a request that is longer than the context of the model. Of a chat, the last one is the longest.
 fn check_length(longest: &str, parts: [&str; 4]) -> Result<(), String> {
-    let most: f64 =
-        longest.parse().map_err(|_| format!("max_model_len={longest} is no number of tokens"))?;
+    let most: f64 = longest
+        .parse()
+        .map_err(|_| format!("max_model_len={longest} is no number of tokens"))?;
     // What is no number is for the reader of scenarios to refuse.
     let [shared, prompt, output, questions] = parts.map(|part| part.parse().unwrap_or(0.0_f64));
     let needed = shared + questions * (prompt + output);
@@ -138,7 +180,9 @@ fn check_length(longest: &str, parts: [&str; 4]) -> Result<(), String> {
 /// The name and the numbers of a known server; or where they come from, and as they are written.
 pub(super) fn numbers(model: &str) -> Result<(&str, [&str; 5]), String> {
     let plain = |text: &str| text.to_lowercase().replace([' ', '-', '_', 'x'], "");
-    let mut meant = MEASURED.iter().filter(|(name, _)| plain(name).starts_with(&plain(model)));
+    let mut meant = MEASURED
+        .iter()
+        .filter(|(name, _)| plain(name).starts_with(&plain(model)));
     if let (Some(known), None) = (meant.next(), meant.next()) {
         return Ok(*known);
     }
@@ -150,17 +194,20 @@ pub(super) fn numbers(model: &str) -> Result<(&str, [&str; 5]), String> {
         ));
     }
     let (origin, pairs) = model.rsplit_once(": ").unwrap_or(("as measured", model));
-    let (keys, mut given) =
-        (["prefill", "step", "context", "memory", "max_model_len"], ["", "", "40us", "", ANY]);
+    let (keys, mut given) = (
+        ["prefill", "step", "context", "memory", "max_model_len"],
+        ["", "", "40us", "", ANY],
+    );
     for pair in pairs.split(',') {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         let place = keys.iter().position(|known| *known == key.trim());
         given[place.ok_or(format!("`{key}` is none of {}", keys.join(", ")))?] = value.trim();
     }
     match given.iter().position(|value| value.is_empty()) {
-        Some(missing) => {
-            Err(format!("{}= is missing: docs/affinity.md says how to measure it", keys[missing]))
-        }
+        Some(missing) => Err(format!(
+            "{}= is missing: docs/affinity.md says how to measure it",
+            keys[missing]
+        )),
         None => Ok((origin, given)),
     }
 }
@@ -179,9 +226,15 @@ mod tests {
             ("", "is not known"),
             ("gpt-oss", "qwen3-32b on 2 h100"),
             ("prefill=9/s,step=2ms", "memory= is missing"),
-            ("prefill=9/s,step=2ms,memory=9,contxt=1us", "`contxt` is none of"),
+            (
+                "prefill=9/s,step=2ms,memory=9,contxt=1us",
+                "`contxt` is none of",
+            ),
         ] {
-            assert!(numbers(model).expect_err(model).contains(problem), "{model}");
+            assert!(
+                numbers(model).expect_err(model).contains(problem),
+                "{model}"
+            );
         }
     }
 
@@ -190,7 +243,11 @@ mod tests {
         let mut answers = FORM.examples();
         let scenario = FORM.read("llm", &answers).expect("possible");
         assert_eq!((scenario.server_count(), scenario.policies.len()), (8, 8));
-        assert!(FORM.accept(&mut answers, 7, "8 x 30").expect_err("a unit").contains("no time"));
+        assert!(
+            FORM.accept(&mut answers, 7, "8 x 30")
+                .expect_err("a unit")
+                .contains("no time")
+        );
         FORM.accept(&mut answers, 7, "8 x 30s").expect("possible");
         let text = file("llm", &answers, Some(6.0)).expect("possible");
         let text = text.replace("\n# ", "\n## ").replace("\n#", "\n");

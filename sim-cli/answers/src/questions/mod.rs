@@ -1,8 +1,8 @@
 //! The questions of `lbsim new` and of the page, and the scenario files that their answers make.
 
+mod behind;
 pub mod llm; // servers of a language model
-pub mod model; // what its config.json says
-mod behind; // what servers wait for
+pub mod model; // what its config.json says // what servers wait for
 
 use std::borrow::Cow;
 
@@ -36,14 +36,21 @@ pub struct Form<const N: usize> {
     pub file: ToFile<N>,
 }
 
-pub const FORM: Form<7> =
-    Form { name: "fleet", may_miss: &["policy", "nodes.count"], file: scenario_file };
+pub const FORM: Form<7> = Form {
+    name: "fleet",
+    may_miss: &["policy", "nodes.count"],
+    file: scenario_file,
+};
 
 /// The page asks those after the first [`OF_TODAY`], and options may leave these out.
 pub const OF_TODAY: usize = 2;
 type Answers = [String; 7];
 /// What today's policy is compared with.
-const OTHERS: [&str; 3] = ["nginx_round_robin", "haproxy_leastconn", "envoy_least_request"];
+const OTHERS: [&str; 3] = [
+    "nginx_round_robin",
+    "haproxy_leastconn",
+    "envoy_least_request",
+];
 
 const TEMPLATE: &str = include_str!("new.toml");
 /// Durations of a run [s]. The first with this many requests in five runs is taken: a thousand of them are above the p99. The
@@ -53,8 +60,16 @@ const REQUESTS_MIN: f64 = 1e5 / 5.0;
 
 pub fn load(scenario: &Scenario) -> String {
     let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
-    let overload = if rate > capacity { ": too much for them" } else { "" };
-    let calls = if scenario.behind.is_empty() { "" } else { " and its call" };
+    let overload = if rate > capacity {
+        ": too much for them"
+    } else {
+        ""
+    };
+    let calls = if scenario.behind.is_empty() {
+        ""
+    } else {
+        " and its call"
+    };
     format!(
         "servers that work {} on a request{calls}, on the mean; they can do {capacity:.0} requests/s, and get {:.1} % of that{overload}",
         rounded(scenario.service_ns_mean()),
@@ -65,7 +80,10 @@ pub fn load(scenario: &Scenario) -> String {
 /// The scenario file of the page's answers; an empty one is the example. Else the number of the answer that is wrong, and why.
 pub fn fleet(given: &[String; 7 - OF_TODAY]) -> Result<String, (usize, String)> {
     let mut answers = FORM.examples();
-    for (number, answer) in given.iter().enumerate().filter(|(_, answer)| !answer.trim().is_empty())
+    for (number, answer) in given
+        .iter()
+        .enumerate()
+        .filter(|(_, answer)| !answer.trim().is_empty())
     {
         FORM.accept(&mut answers, OF_TODAY + number, answer)
             .map_err(|problem| (number, problem))?;
@@ -76,7 +94,9 @@ pub fn fleet(given: &[String; 7 - OF_TODAY]) -> Result<String, (usize, String)> 
         let (_, settings) = file.split_once('\n').expect("lines");
         Ok(format!("# These are {}.\n{settings}", load(&scenario)))
     };
-    FORM.read("fleet", &answers).and_then(whole).map_err(|problem| (0, problem))
+    FORM.read("fleet", &answers)
+        .and_then(whole)
+        .map_err(|problem| (0, problem))
 }
 
 impl<const N: usize> Form<N> {
@@ -88,7 +108,10 @@ impl<const N: usize> Form<N> {
     /// The questions in the order in which they are asked.
     pub fn questions(&self) -> [Question; N] {
         let questions = built_in(include_str!("questions.toml"), self.name);
-        questions.try_into().ok().expect("questions.toml has one entry per answer")
+        questions
+            .try_into()
+            .ok()
+            .expect("questions.toml has one entry per answer")
     }
 
     pub fn examples(&self) -> [String; N] {
@@ -111,10 +134,13 @@ impl<const N: usize> Form<N> {
         let no_files = |_: &str| Err("is no time; write 60ms, or mean=60ms,p99=400ms".to_owned());
         let file = (self.file)(name, answers, None)?;
         Scenario::parse(&file, &[], &no_files).map_err(|errors| {
-            let ConfigError { problem, allowed, .. } = &errors[0];
+            let ConfigError {
+                problem, allowed, ..
+            } = &errors[0];
             // An answer stands without the quotes that it has in a file.
-            let allowed =
-                allowed.as_ref().map(|allowed| allowed.replace(" in quotes", "").replace('"', ""));
+            let allowed = allowed
+                .as_ref()
+                .map(|allowed| allowed.replace(" in quotes", "").replace('"', ""));
             let allowed = allowed.map(|allowed| format!("; allowed: {allowed}"));
             problem.clone() + &allowed.unwrap_or_default()
         })
@@ -124,7 +150,9 @@ impl<const N: usize> Form<N> {
 /// The answer about slots as a number: from how busy servers are it follows.
 fn slot_count<'a>(name: &str, answers: &'a Answers) -> Result<Cow<'a, str>, String> {
     let [_, _, _, rate, _, given, _] = answers;
-    let Slots::Busy(busy) = given.parse()? else { return Ok(given.into()) };
+    let Slots::Busy(busy) = given.parse()? else {
+        return Ok(given.into());
+    };
     if rate.contains('%') {
         return Err("a rate is needed for that, such as 4200/s".to_owned());
     }
@@ -170,7 +198,9 @@ fn scenario_file(name: &str, answers: &Answers, rate: Option<f64>) -> Result<Str
     let [calls, behind] = behind::settings(behind)?;
     let today = policy.to_lowercase().replace([' ', '-'], "_");
     let system = |name: &str| name.split('_').next().map(str::to_owned);
-    let others = OTHERS.into_iter().filter(|other| system(other) != system(&today));
+    let others = OTHERS
+        .into_iter()
+        .filter(|other| system(other) != system(&today));
     let policies: Vec<&str> = std::iter::once(&*today).chain(others).collect();
     let quantile = |part: &str| {
         let (name, time) = part.split_once('=')?;
@@ -212,11 +242,20 @@ mod tests {
     fn slots_follow_from_how_busy_servers_are() {
         let slots = |rate: &str, busy: &str| {
             let answers = ["istio", "3", "24", rate, "60ms", busy, "nothing"].map(str::to_owned);
-            FORM.read("web", &answers).map(|scenario| scenario.servers[0].capacity)
+            FORM.read("web", &answers)
+                .map(|scenario| scenario.servers[0].capacity)
         };
         assert_eq!(slots("1500/s", "55%"), Ok(7));
-        assert!(slots("15/s", "55%").expect_err("0.04 requests").contains("what else"));
-        assert!(slots("60%", "55%").expect_err("no rate").contains("a rate is needed"));
+        assert!(
+            slots("15/s", "55%")
+                .expect_err("0.04 requests")
+                .contains("what else")
+        );
+        assert!(
+            slots("60%", "55%")
+                .expect_err("no rate")
+                .contains("a rate is needed")
+        );
     }
 
     #[test]
@@ -224,9 +263,14 @@ mod tests {
         let file = fleet(&["9", "100/s", "60ms", "", ""].map(str::to_owned)).expect("possible");
         let expected = ["nginx", "2", "9", "100/s", "60ms", "12", "nothing"].map(str::to_owned);
         let (about, settings) = file.split_once('\n').expect("lines");
-        assert!(about.ends_with("they can do 1800 requests/s, and get 5.6 % of that."), "{about}");
         assert!(
-            scenario_file("fleet", &expected, Some(0.1)).expect("possible").ends_with(settings)
+            about.ends_with("they can do 1800 requests/s, and get 5.6 % of that."),
+            "{about}"
+        );
+        assert!(
+            scenario_file("fleet", &expected, Some(0.1))
+                .expect("possible")
+                .ends_with(settings)
         );
         let wrong = ["9", "100/s", "60", "2", ""].map(str::to_owned);
         assert_eq!(fleet(&wrong).map_err(|(number, _)| number), Err(2));
@@ -242,7 +286,9 @@ mod tests {
     #[test]
     fn the_fault_in_the_file_is_possible() {
         let file = scenario_file("fleet", &FORM.examples(), None).expect("possible");
-        let with_fault = file.replace("\n#", "\n").replace("\n A server", "\n# A server");
+        let with_fault = file
+            .replace("\n#", "\n")
+            .replace("\n A server", "\n# A server");
         let scenario = Scenario::parse(&with_fault, &[], &|_| Err(String::new())).expect("valid");
         assert_eq!(scenario.faults.len(), 1);
     }

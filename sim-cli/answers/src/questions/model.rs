@@ -31,8 +31,14 @@ pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
     let (count, [gib, tb_per_s, tflop_per_s]) = gpus_of(gpus)?;
     let root: Value =
         serde_json::from_str(config).map_err(|error| format!("is no JSON: {error}"))?;
-    let Model { parameters, weight_bytes, token_bytes, heads, kv_heads, longest } =
-        Model::read(&root)?;
+    let Model {
+        parameters,
+        weight_bytes,
+        token_bytes,
+        heads,
+        kv_heads,
+        longest,
+    } = Model::read(&root)?;
     if !(1.0..=GPUS_MAX).contains(&count) {
         return Err("write the GPUs of one server, 1 to 8 (vLLM: --tensor-parallel-size); --servers says how many of these there are".into());
     }
@@ -90,33 +96,51 @@ impl Model {
         let number = |key: &str| text[key].as_f64().filter(|number| *number > 0.0);
         let needed = |key: &str| match &text[key] {
             Value::Null => Err(format!("has no `{key}`")),
-            value => {
-                number(key).ok_or(format!("has {value} as `{key}`, which is no number above 0"))
+            value => number(key).ok_or(format!(
+                "has {value} as `{key}`, which is no number above 0"
+            )),
+        };
+        let or = |key: &str, usual| {
+            if text[key].is_null() {
+                Ok(usual)
+            } else {
+                needed(key)
             }
         };
-        let or = |key: &str, usual| if text[key].is_null() { Ok(usual) } else { needed(key) };
         let measure = "lbsim cannot work that out; write what you have measured: prefill=...,step=...,memory=...";
         if ["num_local_experts", "num_experts", "n_routed_experts"].map(number) != [None; 3] {
             return Err(format!("is a mixture of experts: {measure}"));
         }
         let is_other = |layer: &Value| layer != "full_attention";
-        if text["layer_types"].as_array().is_some_and(|layers| layers.iter().any(is_other))
+        if text["layer_types"]
+            .as_array()
+            .is_some_and(|layers| layers.iter().any(is_other))
             || number("sliding_window").is_some() && text["use_sliding_window"] != false
             || number("kv_lora_rank").is_some()
         {
-            return Err(format!("has layers that do not keep each token in full: {measure}"));
+            return Err(format!(
+                "has layers that do not keep each token in full: {measure}"
+            ));
         }
         let (layers, width) = (needed("num_hidden_layers")?, needed("hidden_size")?);
         let heads = needed("num_attention_heads")?;
         let kv_heads = or("num_key_value_heads", heads)?;
         let head = or("head_dim", width / heads)?;
         let layer = width * (2.0 * head * (heads + kv_heads) + 3.0 * needed("intermediate_size")?);
-        let tables = if text["tie_word_embeddings"] == true { 1.0 } else { 2.0 };
+        let tables = if text["tie_word_embeddings"] == true {
+            1.0
+        } else {
+            2.0
+        };
         let words = tables * width * needed("vocab_size")?;
         // vLLM serves in 16 bits what is not quantised.
         let quantised = &root["quantization_config"];
         let of_group = &quantised["config_groups"]["group_0"]["weights"]["num_bits"];
-        let usual = if quantised["load_in_4bit"] == true { 4.0 } else { 8.0 };
+        let usual = if quantised["load_in_4bit"] == true {
+            4.0
+        } else {
+            8.0
+        };
         let bits = quantised["bits"].as_f64().or(of_group.as_f64());
         let bits = bits.unwrap_or(if quantised.is_null() { 16.0 } else { usual });
         // As vLLM derives --max-model-len: some kinds of scaling are in the number already.
@@ -162,7 +186,10 @@ mod tests {
         for (config, gpus, name) in [(QWEN, "2 x H100", "qwen"), (LLAMA, "4h100", "llama")] {
             let (found, real) = (figures(&estimate(config, gpus).expect(name)), figures(name));
             for (number, slack) in [0.15, 0.15, 0.05, 0.03].into_iter().enumerate() {
-                assert!((found[number] / real[number] - 1.0).abs() < slack, "{found:?} {real:?}");
+                assert!(
+                    (found[number] / real[number] - 1.0).abs() < slack,
+                    "{found:?} {real:?}"
+                );
             }
         }
     }
@@ -199,7 +226,10 @@ mod tests {
             ("{}", "h100", "num_hidden_layers"),
             (&with(r#""head_dim": "128""#), "8 h100", "no number above 0"),
         ] {
-            assert!(estimate(config, gpus).expect_err(problem).contains(problem), "{problem}");
+            assert!(
+                estimate(config, gpus).expect_err(problem).contains(problem),
+                "{problem}"
+            );
         }
     }
 }

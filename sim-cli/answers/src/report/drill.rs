@@ -26,7 +26,10 @@ pub fn write_drill(
     let Scenario { name, nodes, .. } = &fleet.scenario;
     let servers = counted(fleet.scenario.configured_count().into(), "server");
     let nodes = counted(nodes.count.into(), "load balancer");
-    let rate = fleet.scenario.offered_per_s().map(|rate| format!(", {} requests/s", count(rate)));
+    let rate = fleet
+        .scenario
+        .offered_per_s()
+        .map(|rate| format!(", {} requests/s", count(rate)));
     let head = format!(
         "<p class=\"top\"><strong>{}</strong><span>{servers}, {nodes}{}</span><span>today: {}</span></p>\n\
          {}{}{}{}{}",
@@ -74,10 +77,19 @@ fn lead(drill: &Drill) -> String {
         .collect::<Vec<_>>()
         .join(" ");
     let guessed = text::careful(drill.guesses.iter().map(|(guess, _)| guess));
-    let all = [Some(first), summary::traffic(drill), summary::servers(drill), Some(guessed)];
+    let all = [
+        Some(first),
+        summary::traffic(drill),
+        summary::servers(drill),
+        Some(guessed),
+    ];
     let all = all.into_iter().flatten().filter(|text| !text.is_empty());
     let all = all.map(|text| format!("<p class=\"lead\">{}</p>\n", code(&text)));
-    format!("<h1>{}</h1>\n{}", code(&summary::worst(drill)), all.collect::<String>())
+    format!(
+        "<h1>{}</h1>\n{}",
+        code(&summary::worst(drill)),
+        all.collect::<String>()
+    )
 }
 
 /// What clients notice in each accident that hurts, today or with the best line.
@@ -85,20 +97,31 @@ fn hurting(drill: &Drill) -> String {
     let policies = 1 + drill.help.len().min(1);
     let costs = drill.help.first().into_iter().flat_map(|best| &best.costs);
     let broken = drill.broken(0);
-    let costs = costs.filter(|row| !broken.contains(row)).map(|row| &drill.rows[*row]);
+    let costs = costs
+        .filter(|row| !broken.contains(row))
+        .map(|row| &drill.rows[*row]);
     let row = |Row { accident, points }: &Row| {
         let cell = |point: &Point| {
             let class = drill.objective.mark(point).word();
-            format!("<td class=\"{class}\">{}</td>", escape(&summary::felt(drill, point)))
+            format!(
+                "<td class=\"{class}\">{}</td>",
+                escape(&summary::felt(drill, point))
+            )
         };
         let cells: String = points[..policies].iter().map(cell).collect();
-        format!("<tr><th scope=\"row\">{}</th>{cells}</tr>\n", escape(&accident.name))
+        format!(
+            "<tr><th scope=\"row\">{}</th>{cells}</tr>\n",
+            escape(&accident.name)
+        )
     };
     let rows: String = drill.hurting().chain(costs).map(row).collect();
     if rows.is_empty() {
         return rows;
     }
-    let heads = ["<th scope=\"col\">today</th>", "<th scope=\"col\">with the change</th>"];
+    let heads = [
+        "<th scope=\"col\">today</th>",
+        "<th scope=\"col\">with the change</th>",
+    ];
     format!(
         "<section><h2>What customers would notice</h2>\n<table class=\"accidents felt\"><thead><tr><th></th>{}</tr></thead>\n\
          <tbody>{rows}</tbody></table></section>\n",
@@ -108,10 +131,13 @@ fn hurting(drill: &Drill) -> String {
 
 /// Escapes a text; what stands between backticks is code.
 fn code(text: &str) -> String {
-    let parts = text.split('`').enumerate().map(|(number, part)| match number % 2 {
-        0 => escape(part),
-        _ => format!("<code>{}</code>", escape(part)),
-    });
+    let parts = text
+        .split('`')
+        .enumerate()
+        .map(|(number, part)| match number % 2 {
+            0 => escape(part),
+            _ => format!("<code>{}</code>", escape(part)),
+        });
     parts.collect()
 }
 
@@ -121,9 +147,15 @@ fn lines(drill: &Drill) -> String {
         let effects = text::effects(drill, policy).into_iter();
         let effects =
             effects.map(|(what, text)| format!("<dt>{what}</dt><dd>{}</dd>", code(&text)));
-        let places = summary::steps(drill.file.as_ref(), &help.change).into_iter().map(|step| {
-            format!("<p>{}</p>\n<pre>{}</pre>\n", code(&step.what), escape(&step.lines.join("\n")))
-        });
+        let places = summary::steps(drill.file.as_ref(), &help.change)
+            .into_iter()
+            .map(|step| {
+                format!(
+                    "<p>{}</p>\n<pre>{}</pre>\n",
+                    code(&step.what),
+                    escape(&step.lines.join("\n"))
+                )
+            });
         format!(
             "<h3>{}</h3>\n{}<dl>{}</dl>\n",
             text::letter(policy),
@@ -136,7 +168,10 @@ fn lines(drill: &Drill) -> String {
         return lines;
     }
     let reload = summary::reload(drill).map(|text| format!("<p>{}</p>\n", code(&text)));
-    format!("<section><h2>What helps</h2>\n{lines}{}</section>\n", reload.unwrap_or_default())
+    format!(
+        "<section><h2>What helps</h2>\n{lines}{}</section>\n",
+        reload.unwrap_or_default()
+    )
 }
 
 fn table(drill: &Drill) -> String {
@@ -156,7 +191,10 @@ fn table(drill: &Drill) -> String {
     };
     let row = |row: &Row| {
         let cells = row.points.iter().map(cell).collect::<String>();
-        format!("<tr><th scope=\"row\">{}</th>{cells}</tr>\n", escape(&row.accident.name))
+        format!(
+            "<tr><th scope=\"row\">{}</th>{cells}</tr>\n",
+            escape(&row.accident.name)
+        )
     };
     format!(
         "<section><h2>All accidents</h2>\n<p>{}</p>\n<div class=\"scroll\"><table class=\"accidents\"><thead><tr><th></th>{}</tr>\n\
@@ -194,8 +232,12 @@ fn films(drill: &Drill, fleet: &Fleet<'_>, make: &MakeFilm<'_>, mut room: usize)
     let policies = summary::films(drill, fleet).remove(0);
     let mut text = String::new();
     for Row { accident, points } in drill.hurting() {
-        let Ok(scenario) = fleet.scenario(accident, &policies) else { continue };
-        let Some(film) = make(&scenario).map(|film| STANDARD.encode(film)) else { continue };
+        let Ok(scenario) = fleet.scenario(accident, &policies) else {
+            continue;
+        };
+        let Some(film) = make(&scenario).map(|film| STANDARD.encode(film)) else {
+            continue;
+        };
         if film.len() >= room {
             text += "<p class=\"note\">There is no room for more films: <code>lbsim ui</code> plays them.</p>\n";
             break;
@@ -204,13 +246,19 @@ fn films(drill: &Drill, fleet: &Fleet<'_>, make: &MakeFilm<'_>, mut room: usize)
         // A second later they differ.
         let from_s = seconds(scenario.warmup_ns) + 1.0;
         let felt = |point| summary::felt(drill, point);
-        let with = points.get(1).map(|point| format!(" With the change {}.", felt(point)));
+        let with = points
+            .get(1)
+            .map(|point| format!(" With the change {}.", felt(point)));
         let _ = write!(
             text,
             "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE} data-from=\"{from_s}\"></div>\
              <script type=\"text/plain\">{film}</script></section>\n",
             escape(&accident.name),
-            escape(&format!("Today {}.{}", felt(&points[0]), with.unwrap_or_default())),
+            escape(&format!(
+                "Today {}.{}",
+                felt(&points[0]),
+                with.unwrap_or_default()
+            )),
         );
     }
     text

@@ -29,7 +29,11 @@ fn figure(name: &str, numbers: &Value) -> String {
 
 /// Metrics over the axes of a sweep, with a line for each alternative. Empty without an axis.
 pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
-    let keys: Vec<&String> = comparison.settings[0].keys.iter().map(|(key, _)| key).collect();
+    let keys: Vec<&String> = comparison.settings[0]
+        .keys
+        .iter()
+        .map(|(key, _)| key)
+        .collect();
     if keys.is_empty() && comparison.by == POLICY {
         return String::new();
     }
@@ -37,8 +41,9 @@ pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
     let metrics: Vec<&Metric> = subject.metrics.iter().copied().take(most).collect();
     let point = |keys: &[(String, String)], alternative: &Alternative<'_>| {
         let estimate = |metric: &&Metric| alternative.point.estimate(metric.name);
-        let estimates =
-            metrics.iter().map(|metric| estimate(metric).map(|e| (e.mean, e.half_width)));
+        let estimates = metrics
+            .iter()
+            .map(|metric| estimate(metric).map(|e| (e.mean, e.half_width)));
         json!({
             "values": keys.iter().map(|(_, value)| value).chain([&alternative.name]).collect::<Vec<_>>(),
             "estimates": estimates.collect::<Vec<_>>(),
@@ -46,7 +51,10 @@ pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
         })
     };
     let points = comparison.settings.iter().flat_map(|setting| {
-        setting.alternatives.iter().map(|alternative| point(&setting.keys, alternative))
+        setting
+            .alternatives
+            .iter()
+            .map(|alternative| point(&setting.keys, alternative))
     });
     let numbers = json!({
         "keys": keys.into_iter().chain([&comparison.by]).collect::<Vec<_>>(),
@@ -59,10 +67,16 @@ pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
 
 /// The latencies of each policy, all on one axis and one scale of heights. The rows are those of the table.
 pub fn shapes(ordered: &Ordered<'_>) -> String {
-    let latencies = ordered.iter().map(|(policy, _)| policy.point.latency().to_histogram());
+    let latencies = ordered
+        .iter()
+        .map(|(policy, _)| policy.point.latency().to_histogram());
     let latencies: Vec<_> = latencies.collect();
-    let Some(axis) = chart::axis(latencies.iter()) else { return String::new() };
-    let shares = latencies.iter().map(|latency| chart::shares(latency, &axis, PARTS));
+    let Some(axis) = chart::axis(latencies.iter()) else {
+        return String::new();
+    };
+    let shares = latencies
+        .iter()
+        .map(|latency| chart::shares(latency, &axis, PARTS));
     let shares: Vec<Vec<f64>> = shares.collect();
     let highest = chart::highest(&shares);
     let row = |((policy, _), shares): (&(&Alternative<'_>, _), &Vec<f64>)| {
@@ -76,14 +90,23 @@ pub fn shapes(ordered: &Ordered<'_>) -> String {
         json!({ "heights": heights, "p50": p50, "p99": p99, "failed": failed })
     };
     let rows = ordered.iter().zip(&shares).map(row).collect::<Vec<_>>();
-    let marks = axis.labelled().map(|mark| (axis.place(mark), number::duration(mark as Nanos)));
-    figure("shapes", &json!({ "marks": marks.collect::<Vec<_>>(), "rows": rows }))
+    let marks = axis
+        .labelled()
+        .map(|mark| (axis.place(mark), number::duration(mark as Nanos)));
+    figure(
+        "shapes",
+        &json!({ "marks": marks.collect::<Vec<_>>(), "rows": rows }),
+    )
 }
 
 /// When requests were slow or failed: tiles for parts of the run. Empty without a time series.
 pub fn time(subject: &Subject<'_>, ordered: &Ordered<'_>) -> String {
-    let Some(scenario) = subject.scenario() else { return String::new() };
-    let runs = ordered.iter().flat_map(|(policy, _)| policy.point.details());
+    let Some(scenario) = subject.scenario() else {
+        return String::new();
+    };
+    let runs = ordered
+        .iter()
+        .flat_map(|(policy, _)| policy.point.details());
     let bins = runs.map(|run| run.series.len()).max().unwrap_or(0);
     if bins == 0 {
         return String::new();
@@ -102,13 +125,20 @@ pub fn time(subject: &Subject<'_>, ordered: &Ordered<'_>) -> String {
     };
     let fault = |(number, text): (usize, String)| {
         // The last text is about random faults, which have no times.
-        let Some(fault) = scenario.faults.get(number) else { return json!({ "text": text }) };
+        let Some(fault) = scenario.faults.get(number) else {
+            return json!({ "text": text });
+        };
         let [from_s, for_s] = [Some(fault.at_ns), fault.for_ns].map(|time| time.map(seconds));
         // The axis shows when a fault begins.
         let text = text.split_once(": ").map_or(&*text, |(_, what)| what);
         json!({ "text": text, "from_s": from_s, "for_s": for_s })
     };
-    let faults = scenario.describe_faults().into_iter().take(FAULTS_MAX).enumerate().map(fault);
+    let faults = scenario
+        .describe_faults()
+        .into_iter()
+        .take(FAULTS_MAX)
+        .enumerate()
+        .map(fault);
     let step_s = seconds(scenario.engine.sample_interval_ns);
     let numbers = json!({
         "rows": ordered.iter().map(row).collect::<Vec<_>>(),

@@ -1,10 +1,10 @@
 //! `--html`: results as a page in one file, for people without lbsim.
 
-mod subject; // what the page is about
-mod policies; // a row for each policy, with its latencies
+mod drill;
 mod figures; // the numbers of what the page draws
+mod policies; // a row for each policy, with its latencies
 mod settings; // a row for each setting of a sweep
-mod drill; // accidents, and what helps
+mod subject; // what the page is about // accidents, and what helps
 
 use std::cmp::Reverse;
 use std::path::Path;
@@ -80,19 +80,25 @@ fn page(subject: &Subject<'_>, by: &str, make_film: Option<&MakeFilm<'_>>) -> St
     let lines = figures::lines(subject, comparison);
     let (names, figures): (Names, _) = if let [setting] = &comparison.settings[..] {
         let ordered = ordered(setting);
-        let names = ordered.iter().map(|(other, class)| (&other.name[..], (*class).to_owned()));
+        let names = ordered
+            .iter()
+            .map(|(other, class)| (&other.name[..], (*class).to_owned()));
         let table = policies::table(subject, &ordered, by);
         let (shapes, time) = (figures::shapes(&ordered), figures::time(subject, &ordered));
         (names.collect(), [lines, table, shapes, time].concat())
     } else {
         let names = best_first(comparison).into_iter().enumerate();
-        let names = names.map(|(line, name)| (name, format!("c{line}"))).collect();
+        let names = names
+            .map(|(line, name)| (name, format!("c{line}")))
+            .collect();
         let table = settings::table(subject, comparison, &names);
         (names, lines + &table)
     };
     let answer = answer(subject, comparison, &names);
     let head = format!("{}\n{answer}\n{}{figures}", about(subject), notes(subject));
-    let rest = [files, made_with, numbers].map(|part| part(subject)).concat();
+    let rest = [files, made_with, numbers]
+        .map(|part| part(subject))
+        .concat();
     let room = PAGE_MAX.saturating_sub(head.len() + rest.len());
     let film = make_film.map_or_else(String::new, |make| film(subject, make, &names, room));
     document(&subject.results.name, &(head + &film + &rest))
@@ -122,10 +128,21 @@ fn document(name: &str, body: &str) -> String {
 fn film(subject: &Subject<'_>, make: &MakeFilm<'_>, names: &Names<'_>, room: usize) -> String {
     let points = &subject.results.points;
     let (first, last) = (names[0].0, names[names.len() - 1].0);
-    let sides = if names.len() > 1 { vec![last, first] } else { vec![first] };
+    let sides = if names.len() > 1 {
+        vec![last, first]
+    } else {
+        vec![first]
+    };
     let side = |side: &str| points.iter().find(|point| point.policy == side);
-    let policies = sides.into_iter().filter_map(side).map(|point| point.config().clone()).collect();
-    let film = make(&Scenario { policies, ..Scenario::clone(&points[0].scenario) });
+    let policies = sides
+        .into_iter()
+        .filter_map(side)
+        .map(|point| point.config().clone())
+        .collect();
+    let film = make(&Scenario {
+        policies,
+        ..Scenario::clone(&points[0].scenario)
+    });
     let film = film.map(|film| STANDARD.encode(film));
     match film.filter(|film| film.len() + PLAYER < room) {
         Some(film) => format!(
@@ -141,21 +158,35 @@ fn about(subject: &Subject<'_>) -> String {
     let results = subject.results;
     let mut texts = vec![format!("<strong>{}</strong>", escape(&results.name))];
     if let Some(scenario) = subject.scenario() {
-        let Scenario { nodes, duration_ns, policies, .. } = scenario;
+        let Scenario {
+            nodes,
+            duration_ns,
+            policies,
+            ..
+        } = scenario;
         let servers = counted(scenario.configured_count().into(), "server");
         let nodes = counted(nodes.count.into(), "load balancer");
         let rate = scenario.offered_per_s().map_or_else(String::new, |rate| {
             let load = 100.0 * rate / scenario.capacity_per_s();
-            format!("{} requests/s ({load:.0} % of the capacity), ", count(rate.round()))
+            format!(
+                "{} requests/s ({load:.0} % of the capacity), ",
+                count(rate.round())
+            )
         });
         texts.push(format!("{servers}, {nodes}, {rate}{}", show(*duration_ns)));
         if policies.len() > 1 {
             let runs = counted(results.replications() as u64, "run");
-            texts.push(format!("{} policies, the same requests, {runs} each", policies.len()));
+            texts.push(format!(
+                "{} policies, the same requests, {runs} each",
+                policies.len()
+            ));
         }
     } else {
-        let [points, runs] = [(results.points.len(), "point"), (results.runs().count(), "run")]
-            .map(|(count, noun)| counted(count as u64, noun));
+        let [points, runs] = [
+            (results.points.len(), "point"),
+            (results.runs().count(), "run"),
+        ]
+        .map(|(count, noun)| counted(count as u64, noun));
         texts.push(format!("{points}, {runs}"));
     }
     let texts = texts.iter().map(|text| format!("<span>{text}</span>"));
@@ -170,15 +201,21 @@ fn answer(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'_>)
         return format!("<h1>{}</h1>", coloured(answer.trim_end(), names));
     };
     let text = compared.text(0, false);
-    let (judge, answer) =
-        text.lines().next().and_then(|line| line.split_once(": ")).unwrap_or_default();
+    let (judge, answer) = text
+        .lines()
+        .next()
+        .and_then(|line| line.split_once(": "))
+        .unwrap_or_default();
     let (title, rest) = answer.split_once("; ").unwrap_or((answer, ""));
     let best = match &comparison.settings[..] {
         [setting] if setting.curve().is_none() => figures(subject, setting.ranked()[0]),
         _ => String::new(),
     };
-    let rest =
-        if rest.is_empty() { rest.to_owned() } else { format!(": {}", coloured(rest, names)) };
+    let rest = if rest.is_empty() {
+        rest.to_owned()
+    } else {
+        format!(": {}", coloured(rest, names))
+    };
     format!(
         "<h1>{}{}</h1>\n<p class=\"lead\"><code>{judge}</code>{rest}</p>",
         coloured(title, names),
@@ -189,16 +226,32 @@ fn answer(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'_>)
 /// How well the best alternative does: first how many requests get no answer, then the judge if it can be compared.
 fn figures(subject: &Subject<'_>, best: &Alternative<'_>) -> String {
     let metric = subject.judge.0;
-    let answered = best.point.mean(ANSWERED).filter(|_| metric.name != ANSWERED);
-    let failed = answered.map(|answered| 1.0 - answered).filter(|failed| *failed > FAILED_LEAST);
+    let answered = best
+        .point
+        .mean(ANSWERED)
+        .filter(|_| metric.name != ANSWERED);
+    let failed = answered
+        .map(|answered| 1.0 - answered)
+        .filter(|failed| *failed > FAILED_LEAST);
     let failed = failed.map(|failed| format!("{} get no answer", number::percent(failed, failed)));
-    let judged = best.estimate.filter(|_| best.finding() == "best").map(|estimate| {
-        let [mean, _] = policies::value(subject, metric, estimate);
-        let others = if failed.is_some() && metric.unit == "ms" { "of the others " } else { "" };
-        format!("{others}{} {mean}", policies::meaning(metric))
-    });
+    let judged = best
+        .estimate
+        .filter(|_| best.finding() == "best")
+        .map(|estimate| {
+            let [mean, _] = policies::value(subject, metric, estimate);
+            let others = if failed.is_some() && metric.unit == "ms" {
+                "of the others "
+            } else {
+                ""
+            };
+            format!("{others}{} {mean}", policies::meaning(metric))
+        });
     let figures: Vec<String> = failed.into_iter().chain(judged).collect();
-    if figures.is_empty() { String::new() } else { format!(": {}", figures.join(", ")) }
+    if figures.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", figures.join(", "))
+    }
 }
 
 /// The text with the names of alternatives in their colours.
@@ -229,13 +282,20 @@ fn notes(subject: &Subject<'_>) -> String {
 fn files(subject: &Subject<'_>) -> String {
     let Results { name, inputs, .. } = subject.results;
     let file = |name: &str, text: &str| {
-        format!("<h3><code>{}</code></h3>\n<pre>{}</pre>\n", escape(name), escape(text.trim_end()))
+        format!(
+            "<h3><code>{}</code></h3>\n<pre>{}</pre>\n",
+            escape(name),
+            escape(text.trim_end())
+        )
     };
     let own = format!("{name}.toml");
     let files = match &inputs.sweep {
         Some(sweep) => {
             let base = sweep.parse::<toml::Table>().unwrap_or_default();
-            let base = base.get("base").and_then(toml::Value::as_str).unwrap_or_default();
+            let base = base
+                .get("base")
+                .and_then(toml::Value::as_str)
+                .unwrap_or_default();
             file(&own, sweep) + &file(base, &inputs.scenario)
         }
         None => file(&own, &inputs.scenario),
@@ -245,7 +305,12 @@ fn files(subject: &Subject<'_>) -> String {
 
 /// Version, seed, and the command that gives the same results.
 fn made_with(subject: &Subject<'_>) -> String {
-    let Results { name, inputs, points, .. } = subject.results;
+    let Results {
+        name,
+        inputs,
+        points,
+        ..
+    } = subject.results;
     let overrides = inputs
         .overrides
         .iter()
@@ -261,7 +326,9 @@ fn made_with(subject: &Subject<'_>) -> String {
         ("Seed", points[0].scenario.seed.to_string()),
         ("Command", format!("<code>{}</code>", escape(&command))),
     ];
-    let rows = rows.iter().map(|(name, text)| format!("<dt>{name}</dt><dd>{text}</dd>\n"));
+    let rows = rows
+        .iter()
+        .map(|(name, text)| format!("<dt>{name}</dt><dd>{text}</dd>\n"));
     format!(
         "<section><h2>Made with</h2>\n<dl>{}</dl>\n\
          <p class=\"note\">With the files above, the command gives the same numbers on any computer.</p></section>\n",
@@ -308,26 +375,47 @@ fn ordered<'c>(setting: &'c Setting<'_>) -> Ordered<'c> {
     };
     let mut ordered = ranked;
     ordered.sort_by_cached_key(class);
-    ordered.into_iter().map(|other| (other, ["good", "other", "bad"][class(&other)])).collect()
+    ordered
+        .into_iter()
+        .map(|other| (other, ["good", "other", "bad"][class(&other)]))
+        .collect()
 }
 
 /// The alternatives of all settings: first those that are best in most settings, then by their mean rank.
 fn best_first<'c>(comparison: &'c Comparison<'_>) -> Vec<&'c str> {
     let ranked: Vec<_> = comparison.settings.iter().map(Setting::ranked).collect();
-    let leaders: Vec<_> = comparison.settings.iter().flat_map(Setting::leaders).collect();
+    let leaders: Vec<_> = comparison
+        .settings
+        .iter()
+        .flat_map(Setting::leaders)
+        .collect();
     let mut names = unique(ranked.iter().flatten().map(|other| other.name.as_str()));
     names.sort_by_cached_key(|name| {
-        let ranks = ranked.iter().filter_map(|all| all.iter().position(|one| one.name == *name));
+        let ranks = ranked
+            .iter()
+            .filter_map(|all| all.iter().position(|one| one.name == *name));
         let best = leaders.iter().filter(|leader| leader.name == *name).count();
-        (Reverse(best), 1_000 * ranks.clone().sum::<usize>() / ranks.count())
+        (
+            Reverse(best),
+            1_000 * ranks.clone().sum::<usize>() / ranks.count(),
+        )
     });
     names
 }
 
 /// Text as HTML shows it, also inside quotes.
 fn escape(text: &str) -> String {
-    let pairs = [("&", "&amp;"), ("<", "&lt;"), (">", "&gt;"), ("\"", "&quot;")];
-    pairs.iter().fold(text.to_owned(), |text, (letter, entity)| text.replace(letter, entity))
+    let pairs = [
+        ("&", "&amp;"),
+        ("<", "&lt;"),
+        (">", "&gt;"),
+        ("\"", "&quot;"),
+    ];
+    pairs
+        .iter()
+        .fold(text.to_owned(), |text, (letter, entity)| {
+            text.replace(letter, entity)
+        })
 }
 
 fn short(text: &str) -> String {

@@ -16,7 +16,10 @@ const NOTE: &str = "<p class=\"note\">Requests that timed out count with the tim
 
 pub fn table(subject: &Subject<'_>, ordered: &Ordered<'_>, by: &str) -> String {
     let mut columns = subject.usual();
-    if columns.iter().all(|metric| metric.name != subject.judge.0.name) {
+    if columns
+        .iter()
+        .all(|metric| metric.name != subject.judge.0.name)
+    {
         columns.push(subject.judge.0);
     }
     let row = |(alternative, class): &(&Alternative<'_>, &str)| {
@@ -28,7 +31,11 @@ pub fn table(subject: &Subject<'_>, ordered: &Ordered<'_>, by: &str) -> String {
             format!("<td>{mean}<small>{half_width}</small></td>")
         });
         let about = subject.about(name);
-        let about = if verdict == "stable" { about } else { format!("{verdict}; {about}") };
+        let about = if verdict == "stable" {
+            about
+        } else {
+            format!("{verdict}; {about}")
+        };
         format!(
             "<tr class=\"{class}\"><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",
             escape(name),
@@ -38,7 +45,11 @@ pub fn table(subject: &Subject<'_>, ordered: &Ordered<'_>, by: &str) -> String {
     };
     let rows: Vec<String> = ordered.iter().map(row).collect();
     let head = |metric: &&Metric| {
-        format!("<th scope=\"col\" title=\"{}\">{}</th>", metric.name, meaning(metric))
+        format!(
+            "<th scope=\"col\" title=\"{}\">{}</th>",
+            metric.name,
+            meaning(metric)
+        )
     };
     let heads = columns.iter().map(head).collect::<String>();
     let table = |rows: &[String]| {
@@ -51,7 +62,11 @@ pub fn table(subject: &Subject<'_>, ordered: &Ordered<'_>, by: &str) -> String {
     };
     let (first, rest) = rows.split_at(rows.len().min(ROWS_MAX));
     let rest = (!rest.is_empty()).then(|| {
-        format!("<details><summary>{} more</summary>{}</details>\n", rest.len(), table(rest))
+        format!(
+            "<details><summary>{} more</summary>{}</details>\n",
+            rest.len(),
+            table(rest)
+        )
     });
     table(first) + &rest.unwrap_or_default() + NOTE
 }
@@ -71,7 +86,9 @@ pub fn meaning(metric: &Metric) -> &'static str {
 /// A mean with its unit, and the half-width of its interval if it has one. Instead of the share of answered requests it is
 /// that of the others.
 pub fn value(subject: &Subject<'_>, metric: &Metric, estimate: Interval) -> [String; 2] {
-    let timeout_ms = subject.timeout_ms().filter(|_| metric.name.starts_with("latency_ms"));
+    let timeout_ms = subject
+        .timeout_ms()
+        .filter(|_| metric.name.starts_with("latency_ms"));
     if let Some(ms) = timeout_ms.filter(|timeout| estimate.mean > 0.999 * timeout) {
         let timeout = number::duration((ms * MILLISECOND as f64) as Nanos);
         return [format!("over {timeout}"), String::new()];
@@ -83,12 +100,20 @@ pub fn value(subject: &Subject<'_>, metric: &Metric, estimate: Interval) -> [Str
     };
     let text = number::estimate(&estimate, metric.unit);
     let (mean, half_width) = text.split_once(" ± ").unwrap_or((&text, "0"));
-    let half_width = if half_width == "0" { String::new() } else { format!("± {half_width}") };
+    let half_width = if half_width == "0" {
+        String::new()
+    } else {
+        format!("± {half_width}")
+    };
     [format!("{mean}{unit}"), half_width]
 }
 
 /// Requests without an answer [%].
 fn unanswered(answered: Interval) -> Interval {
     let half_width = answered.half_width.map(|half| 100.0 * half);
-    Interval { mean: 100.0 * (1.0 - answered.mean), half_width, ..answered }
+    Interval {
+        mean: 100.0 * (1.0 - answered.mean),
+        half_width,
+        ..answered
+    }
 }

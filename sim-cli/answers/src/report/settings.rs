@@ -14,8 +14,12 @@ pub fn table(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'
     let shown = &names[..names.len().min(COLUMNS_MAX)];
     // Keys are long, and have no blanks.
     let keys = comparison.settings[0].keys.iter();
-    let keys = keys
-        .map(|(key, _)| format!("<th scope=\"col\">{}</th>", escape(key).replace('.', ".<wbr>")));
+    let keys = keys.map(|(key, _)| {
+        format!(
+            "<th scope=\"col\">{}</th>",
+            escape(key).replace('.', ".<wbr>")
+        )
+    });
     let heads = shown.iter().map(|(name, class)| {
         let (name, differences) = (escape(name), escape(&subject.differences(name)));
         format!("<th scope=\"col\" class=\"{class}\">{name}<br><small>{differences}</small></th>")
@@ -45,14 +49,27 @@ pub fn table(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'
 fn row(setting: &Setting<'_>, unit: &str, names: &[(&str, String)]) -> String {
     let keys = setting.keys.iter();
     let keys = keys.map(|(_, value)| format!("<th scope=\"row\">{}</th>", escape(&short(value))));
-    let leaders: Vec<&str> = setting.leaders().iter().map(|leader| leader.name.as_str()).collect();
+    let leaders: Vec<&str> = setting
+        .leaders()
+        .iter()
+        .map(|leader| leader.name.as_str())
+        .collect();
     let cells = names.iter().map(|(name, _)| {
-        let found = setting.alternatives.iter().find(|other| other.name == *name);
-        let Some(found) = found else { return "<td></td>".to_owned() };
+        let found = setting
+            .alternatives
+            .iter()
+            .find(|other| other.name == *name);
+        let Some(found) = found else {
+            return "<td></td>".to_owned();
+        };
         // Without any response there is no latency.
         let text = escape(&number::if_known(found.estimate, unit));
         let (mean, half_width) = text.split_once(" ± ").unwrap_or((&text, ""));
-        let class = if leaders.contains(name) { " class=\"good\"" } else { "" };
+        let class = if leaders.contains(name) {
+            " class=\"good\""
+        } else {
+            ""
+        };
         let failed = 1.0 - found.point.mean(ANSWERED).unwrap_or(1.0);
         let failed = if found.point.verdict_word() == "stable" || failed == 0.0 {
             String::new()
@@ -62,12 +79,23 @@ fn row(setting: &Setting<'_>, unit: &str, names: &[(&str, String)]) -> String {
                 number::percent(failed, failed)
             )
         };
-        let mean = if found.point.is_steady() { mean.to_owned() } else { format!("({mean})") };
-        let half_width =
-            if half_width.is_empty() { "" } else { &format!(" <small>± {half_width}</small>") };
+        let mean = if found.point.is_steady() {
+            mean.to_owned()
+        } else {
+            format!("({mean})")
+        };
+        let half_width = if half_width.is_empty() {
+            ""
+        } else {
+            &format!(" <small>± {half_width}</small>")
+        };
         format!("<td{class}>{mean}{half_width}{failed}</td>")
     });
-    format!("<tr>{}{}</tr>\n", keys.collect::<String>(), cells.collect::<String>())
+    format!(
+        "<tr>{}{}</tr>\n",
+        keys.collect::<String>(),
+        cells.collect::<String>()
+    )
 }
 
 #[cfg(test)]
@@ -81,19 +109,40 @@ mod tests {
     #[test]
     fn points_that_fail_say_so() {
         let run = |p99: Option<f64>, answered: f64, load: f64| {
-            let shares = [("success_rate", answered), ("ok", answered), ("arrived", 1.0)];
+            let shares = [
+                ("success_rate", answered),
+                ("ok", answered),
+                ("arrived", 1.0),
+            ];
             let given = shares.into_iter().chain([("offered_load", load)]);
-            given.chain(p99.map(|p99| ("latency_ms_p99", p99))).collect::<Vec<_>>()
+            given
+                .chain(p99.map(|p99| ("latency_ms_p99", p99)))
+                .collect::<Vec<_>>()
         };
-        let runs = [run(Some(10.0), 0.9999, 0.9), run(Some(10.0), 0.1, 0.9), run(None, 0.0, 0.9)];
+        let runs = [
+            run(Some(10.0), 0.9999, 0.9),
+            run(Some(10.0), 0.1, 0.9),
+            run(None, 0.0, 0.9),
+        ];
         let points = ["a", "b", "c"].into_iter().zip(&runs);
-        let points = points.map(|(policy, run)| example(policy, &[], &[&run[..]])).collect();
-        let results = Results { points, ..Results::default() };
+        let points = points
+            .map(|(policy, run)| example(policy, &[], &[&run[..]]))
+            .collect();
+        let results = Results {
+            points,
+            ..Results::default()
+        };
         let comparison = compare(&results, POLICY, judge(&[])).expect("a comparison");
         for (name, expected) in [
             ("a", "<td class=\"good\">10</td>"),
-            ("b", "<td>10<br><small class=\"bad\">no answer 90 %</small></td>"),
-            ("c", "<td>-<br><small class=\"bad\">no answer 100 %</small></td>"),
+            (
+                "b",
+                "<td>10<br><small class=\"bad\">no answer 90 %</small></td>",
+            ),
+            (
+                "c",
+                "<td>-<br><small class=\"bad\">no answer 100 %</small></td>",
+            ),
         ] {
             let row = row(&comparison.settings[0], "ms", &[(name, String::new())]);
             assert_eq!(row, format!("<tr>{expected}</tr>\n"));

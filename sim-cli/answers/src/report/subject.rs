@@ -23,18 +23,33 @@ pub struct Subject<'r> {
 
 impl<'r> Subject<'r> {
     pub fn new(results: &'r Results, notes: &'r str, judge: Judge) -> Self {
-        let mut subject = Self { results, notes, judge, metrics: vec![judge.0] };
+        let mut subject = Self {
+            results,
+            notes,
+            judge,
+            metrics: vec![judge.0],
+        };
         let usual = Some(subject.usual()).filter(|_| results.metrics.is_empty());
         let others = usual.unwrap_or_else(|| results.metrics.clone());
-        subject.metrics.extend(others.into_iter().filter(|metric| metric.name != judge.0.name));
+        subject.metrics.extend(
+            others
+                .into_iter()
+                .filter(|metric| metric.name != judge.0.name),
+        );
         subject
     }
 
     /// Metrics of every table, besides that of the judge.
     pub fn usual(&self) -> Vec<&'static Metric> {
-        let has_zones = self.scenario().is_some_and(|all| !all.zone_names().is_empty());
+        let has_zones = self
+            .scenario()
+            .is_some_and(|all| !all.zone_names().is_empty());
         let of_zones = OF_ZONES.into_iter().filter(|_| has_zones);
-        SHOWN.into_iter().chain(of_zones).filter_map(metric).collect()
+        SHOWN
+            .into_iter()
+            .chain(of_zones)
+            .filter_map(metric)
+            .collect()
     }
 
     /// The scenario; `None` for a sweep.
@@ -45,9 +60,17 @@ impl<'r> Subject<'r> {
     /// What a policy does, or the system that it comes from; of several of a kind, how they differ.
     pub fn about(&self, policy: &str) -> String {
         let differences = self.differences(policy);
-        let point = self.results.points.iter().find(|point| point.policy == policy);
+        let point = self
+            .results
+            .points
+            .iter()
+            .find(|point| point.policy == policy);
         let about = point.map_or("", |point| point.config().about());
-        if differences.is_empty() { about.to_owned() } else { differences }
+        if differences.is_empty() {
+            about.to_owned()
+        } else {
+            differences
+        }
     }
 
     /// The parameters in which a policy differs from others of its kind.
@@ -56,8 +79,13 @@ impl<'r> Subject<'r> {
         let Some(own) = points.iter().find(|point| point.policy == policy) else {
             return String::new();
         };
-        let params =
-            |point: &Point| point.params().split(';').map(str::to_owned).collect::<Vec<_>>();
+        let params = |point: &Point| {
+            point
+                .params()
+                .split(';')
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
         let in_setting = points.iter().filter(|other| other.values == own.values);
         let alike = in_setting.filter(|other| other.config().name() == own.config().name());
         let alike: Vec<Vec<String>> = alike.map(params).collect();

@@ -41,7 +41,10 @@ pub struct Drilled<'a> {
 fn careful(Help { change, costs, .. }: &Help) -> String {
     let worse = match costs.len() {
         0 => String::new(),
-        costs => format!("It makes {} worse.", counted(costs as u64, "other accident")),
+        costs => format!(
+            "It makes {} worse.",
+            counted(costs as u64, "other accident")
+        ),
     };
     (worse + &text::risks(change)).trim_start().to_owned()
 }
@@ -54,8 +57,19 @@ impl Drilled<'_> {
         let step = ((REQUESTS / fleet.requests) as usize).max(ACCIDENTS_LEAST);
         for count in (step..all).step_by(step).chain([all]) {
             let (objective, rows) = glance(fleet, count)?;
-            let known = if count < all { Known::SomeAccidents } else { Known::Accidents };
-            told(self.line(Drill { objective, rows, ..Drill::default() }, known))?;
+            let known = if count < all {
+                Known::SomeAccidents
+            } else {
+                Known::Accidents
+            };
+            told(self.line(
+                Drill {
+                    objective,
+                    rows,
+                    ..Drill::default()
+                },
+                known,
+            ))?;
         }
         let advice = drill::advice(fleet, &|_| ())?;
         if self.is_guessed() {
@@ -80,20 +94,25 @@ impl Drilled<'_> {
         });
         let (drill, all) = (&drill, self.fleet.accidents.len());
         let accident = |(place, row)| self.accident(drill, row, known, place == 0);
-        let steps =
-            drill.help.iter().flat_map(|best| summary::steps(drill.file.as_ref(), &best.change));
+        let steps = drill
+            .help
+            .iter()
+            .flat_map(|best| summary::steps(drill.file.as_ref(), &best.change));
         let steps = steps.map(|step| json!({ "what": step.what, "lines": step.lines }));
         let next = match known {
-            Known::SomeAccidents => {
-                Some(format!("{} of {} tried", drill.rows.len(), counted(all as u64, "accident")))
-            }
+            Known::SomeAccidents => Some(format!(
+                "{} of {} tried",
+                drill.rows.len(),
+                counted(all as u64, "accident")
+            )),
             Known::Accidents => Some("Searching for the line that helps most".to_owned()),
             Known::Line => Some("Working out your reserve".to_owned()),
             Known::All => None,
         };
         let guessed = self.is_guessed().then(|| GUESSED.to_owned());
-        let reserve =
-            [summary::traffic(drill), summary::servers(drill), guessed].into_iter().flatten();
+        let reserve = [summary::traffic(drill), summary::servers(drill), guessed]
+            .into_iter()
+            .flatten();
         json!({
             "accidents": drill.worst_first().enumerate().map(accident).collect::<Vec<_>>(),
             "hurts": !drill.broken(0).is_empty(),
@@ -112,18 +131,29 @@ impl Drilled<'_> {
     /// What clients notice today and with the best line, and the films that show it.
     fn accident(&self, drill: &Drill, row: &Row, known: Known, is_worst: bool) -> Value {
         let Row { accident, points } = row;
-        let own = format!("{}. {}.", capital(&accident.name), capital(&felt(drill, &points[0])));
+        let own = format!(
+            "{}. {}.",
+            capital(&accident.name),
+            capital(&felt(drill, &points[0]))
+        );
         let leads = is_worst && known >= Known::Accidents;
         let outcome = if drill.broken(0).is_empty() {
             leads.then(|| {
-                format!("That is: {}. This one comes closest: {own}", drill.objective.text())
+                format!(
+                    "That is: {}. This one comes closest: {own}",
+                    drill.objective.text()
+                )
             })
         } else {
             let with = drill.help.first().map(|best| {
-                let is_of =
-                    |rows: &[usize]| rows.iter().any(|own| drill.rows[*own].accident == *accident);
+                let is_of = |rows: &[usize]| {
+                    rows.iter()
+                        .any(|own| drill.rows[*own].accident == *accident)
+                };
                 if is_of(&drill.broken(0))
-                    && ![&best.cured, &best.eased, &best.costs].iter().any(|rows| is_of(rows))
+                    && ![&best.cured, &best.eased, &best.costs]
+                        .iter()
+                        .any(|rows| is_of(rows))
                 {
                     return "The change is for other accidents, and does little here. ".to_owned();
                 }
@@ -132,7 +162,10 @@ impl Drilled<'_> {
             let with = with.unwrap_or_default();
             // No table has letters here.
             let verdict = text::verdict(drill).replace(" (A)", "");
-            let hazards = drill.hazards.iter().flat_map(|hazard| [" ", text::hazard(*hazard)]);
+            let hazards = drill
+                .hazards
+                .iter()
+                .flat_map(|hazard| [" ", text::hazard(*hazard)]);
             (known >= Known::Line).then(|| with + &verdict + &hazards.collect::<String>())
         };
         let figures = points[..=drill.help.len()].iter().map(|point| {

@@ -48,7 +48,12 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
                 && let Value::InlineTable(all) = value(to) =>
         {
             let section = |(name, own)| {
-                (name, Item::Value(own).into_table().map_or_else(|own| own, Item::Table))
+                (
+                    name,
+                    Item::Value(own)
+                        .into_table()
+                        .map_or_else(|own| own, Item::Table),
+                )
             };
             let mut sections: Table = all.into_iter().map(section).collect();
             sections.set_implicit(true);
@@ -58,7 +63,9 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
             replace(at(root, &segments(set)?)?, value(to));
         }
         Edit::Add { add, to } => {
-            let Value::InlineTable(table) = value(to) else { return None };
+            let Value::InlineTable(table) = value(to) else {
+                return None;
+            };
             match at(root, &segments(add)?)? {
                 Item::Value(Value::Array(list)) => list.push(table),
                 list => {
@@ -88,7 +95,11 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
             }
         }
         Edit::Compare { policy } => {
-            let key = if root.get(SYSTEM).is_some() { SYSTEM } else { "policy" };
+            let key = if root.get(SYSTEM).is_some() {
+                SYSTEM
+            } else {
+                "policy"
+            };
             compare(root.get_mut(key)?, policy)?;
         }
     }
@@ -98,7 +109,11 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
 /// Adds a name to the policies of a scenario, if it is not there: to one name, a list of names, or a table for each.
 fn compare(policies: &mut Item, name: &str) -> Option<()> {
     let is_named = |names: &Item| {
-        let mut names = names.as_array().into_iter().flatten().chain(names.as_value());
+        let mut names = names
+            .as_array()
+            .into_iter()
+            .flatten()
+            .chain(names.as_value());
         names.any(|each| each.as_str() == Some(name))
     };
     match policies {
@@ -114,8 +129,9 @@ fn compare(policies: &mut Item, name: &str) -> Option<()> {
                 return Some(());
             }
             let is_section = |table: &Table| !table.is_dotted();
-            let has_sections =
-                tables.iter().any(|(_, item)| item.as_table().is_some_and(is_section));
+            let has_sections = tables
+                .iter()
+                .any(|(_, item)| item.as_table().is_some_and(is_section));
             let section = has_sections.then(|| Item::Table(Table::new()));
             tables.insert(name, section.unwrap_or_else(|| InlineTable::new().into()));
         }
@@ -137,18 +153,22 @@ fn value(text: &str) -> Value {
 
 /// The item at a path. What is missing on the way is created.
 fn at<'a>(root: &'a mut Item, path: &[String]) -> Option<&'a mut Item> {
-    path.iter().enumerate().try_fold(root, |item, (depth, segment)| {
-        if let Some(long) = depth.checked_sub(1).and_then(|before| key_of_text(&path[before]))
-            && let Some(text) = item.as_str()
-        {
-            let table: InlineTable = [(long, text)].into_iter().collect();
-            replace(item, table.into());
-        }
-        match segment.parse::<usize>() {
-            Ok(index) => item.get_mut(index),
-            Err(_) => item.get_mut(segment),
-        }
-    })
+    path.iter()
+        .enumerate()
+        .try_fold(root, |item, (depth, segment)| {
+            if let Some(long) = depth
+                .checked_sub(1)
+                .and_then(|before| key_of_text(&path[before]))
+                && let Some(text) = item.as_str()
+            {
+                let table: InlineTable = [(long, text)].into_iter().collect();
+                replace(item, table.into());
+            }
+            match segment.parse::<usize>() {
+                Ok(index) => item.get_mut(index),
+                Err(_) => item.get_mut(segment),
+            }
+        })
 }
 
 #[cfg(test)]
@@ -162,7 +182,11 @@ mod tests {
             let text = case["text"].as_str().expect("a text");
             let edits = Vec::<Edit>::deserialize(case["edits"].clone()).expect("edits");
             let found = edited(text, &edits).ok();
-            assert_eq!(found.as_deref(), case.get("gives").and_then(toml::Value::as_str), "{case}");
+            assert_eq!(
+                found.as_deref(),
+                case.get("gives").and_then(toml::Value::as_str),
+                "{case}"
+            );
             // Policies that are there are not added again.
             if let (Some(found), [Edit::Compare { .. }, ..]) = (found, &edits[..]) {
                 assert_eq!(edited(&found, &edits), Ok(found));

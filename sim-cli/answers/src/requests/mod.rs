@@ -85,8 +85,10 @@ struct Upload {
 
 /// What a policy does, without whose it is: `weighted turns` of `NGINX's default: weighted turns`. Others have it too.
 fn mechanism(about: &str) -> String {
-    let (_, what) =
-        about.split_once(": ").filter(|(whose, _)| whose.contains("'s")).unwrap_or(("", about));
+    let (_, what) = about
+        .split_once(": ")
+        .filter(|(whose, _)| whose.contains("'s"))
+        .unwrap_or(("", about));
     let (first, rest) = what.split_at(1);
     first.to_uppercase() + rest
 }
@@ -94,14 +96,25 @@ fn mechanism(about: &str) -> String {
 /// A scenario from the answers to the questions of `lbsim new`.
 fn created(body: &[u8]) -> Result<Value, Refusal> {
     let answers = parsed(body)?;
-    let wrong = |(number, text)| (422, json!({ "errors": [{ "text": text, "question": number }] }));
-    questions::fleet(&answers).map(|toml| json!({ "toml": toml })).map_err(wrong)
+    let wrong = |(number, text)| {
+        (
+            422,
+            json!({ "errors": [{ "text": text, "question": number }] }),
+        )
+    };
+    questions::fleet(&answers)
+        .map(|toml| json!({ "toml": toml }))
+        .map_err(wrong)
 }
 
 /// A scenario from a proxy configuration and access logs, what was `found` in it, and which answers it `lacks`. Its comment says what
 /// was understood and what is to be checked. One that is a scenario already stays as it is.
 fn imported(body: &[u8]) -> Result<Value, Refusal> {
-    let Pasted { text, logs, answers: [rate, busy] } = parsed(body)?;
+    let Pasted {
+        text,
+        logs,
+        answers: [rate, busy],
+    } = parsed(body)?;
     if has_any(&text, &["servers"]) {
         return Ok(json!({ "toml": text }));
     }
@@ -110,16 +123,31 @@ fn imported(body: &[u8]) -> Result<Value, Refusal> {
     let slots = busy.as_deref().map(str::parse).transpose().map_err(wrong)?;
     let mut files = Files::default();
     let mut add = |name: String, bytes: Vec<u8>| {
-        files.add(Input { name, bytes: Box::new(Cursor::new(bytes)) }).map_err(wrong)
+        files
+            .add(Input {
+                name,
+                bytes: Box::new(Cursor::new(bytes)),
+            })
+            .map_err(wrong)
     };
     if logs.is_empty() || !text.trim().is_empty() {
         add("the pasted text".to_owned(), text.into_bytes())?;
     }
     for Upload { name, base64 } in logs {
-        add(name, STANDARD.decode(base64).map_err(|error| refusal(400, &error.to_string()))?)?;
+        add(
+            name,
+            STANDARD
+                .decode(base64)
+                .map_err(|error| refusal(400, &error.to_string()))?,
+        )?;
     }
     let bad_lines_max = TraceConfig::default().bad_lines_max;
-    let known = Known { slots, rate, bad_lines_max, ..Known::default() };
+    let known = Known {
+        slots,
+        rate,
+        bad_lines_max,
+        ..Known::default()
+    };
     // A browser has no file system for a trace.
     let imported = files.import(&known, None).map_err(wrong)?;
     let (toml, found) = (imported.scenario(), imported.found.first());
@@ -209,7 +237,13 @@ impl Opened {
     }
 
     fn film(&self, body: &[u8], executor: &Executor) -> Result<Answer<'_>, Refusal> {
-        let Request { toml, edits, sides, run, .. } = parsed(body)?;
+        let Request {
+            toml,
+            edits,
+            sides,
+            run,
+            ..
+        } = parsed(body)?;
         let toml = self.edited(&toml, &edits)?;
         let wrong = |errors| faulty(&toml, errors);
         let scenario = self.compared(&toml, &sides).map_err(wrong)?;
@@ -221,7 +255,16 @@ impl Opened {
         let scenario = finished(Task::whole(&plan, executor, &traces).settled())?;
         Ok(Answer::Parts(Box::new(move |executor, out| {
             let traces = &|config: &TraceConfig| self.trace(config);
-            film::write(&Film { scenario: &scenario, toml: &toml, traces, run }, executor, out)
+            film::write(
+                &Film {
+                    scenario: &scenario,
+                    toml: &toml,
+                    traces,
+                    run,
+                },
+                executor,
+                out,
+            )
         })))
     }
 
@@ -229,16 +272,27 @@ impl Opened {
     fn simulated(&self, body: &[u8], executor: &Executor) -> Result<Value, Refusal> {
         let Request { toml, .. } = &parsed(body)?;
         let wrong = |errors| faulty(toml, errors);
-        let plan = self.plan(self.scenario(toml).map_err(wrong)?, toml).map_err(wrong)?;
+        let plan = self
+            .plan(self.scenario(toml).map_err(wrong)?, toml)
+            .map_err(wrong)?;
         let traces = |config: &TraceConfig| self.trace(config);
         let results = Task::whole(&plan, executor, &traces).results();
-        Ok(answer::json::json(&finished(results)?, &self.traces.skipped()))
+        Ok(answer::json::json(
+            &finished(results)?,
+            &self.traces.skipped(),
+        ))
     }
 
     /// Lines with what a drill knows so far, or with errors. Workers make the same search, each with its share of the runs: it writes
     /// these as a list, and hears those of the others.
     fn drilled<'a>(&'a self, body: &[u8], hear: &'a Hear) -> Result<Answer<'a>, Refusal> {
-        let Request { toml, edits, worker, file, .. } = parsed(body)?;
+        let Request {
+            toml,
+            edits,
+            worker,
+            file,
+            ..
+        } = parsed(body)?;
         let toml = self.edited(&toml, &edits)?;
         let shard = worker.filter(|(index, count)| index < count);
         let shard = shard.map_or(Shard::WHOLE, |(index, count)| Shard { index, count });
@@ -255,7 +309,12 @@ impl Opened {
                 let plan = self.plan_of(scenarios, &toml);
                 let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
                 let task = Task::whole(&plan, executor, &traces);
-                let results = Task { shard, earlier: Some(&earlier), ..task }.shared(&exchange)?;
+                let results = Task {
+                    shard,
+                    earlier: Some(&earlier),
+                    ..task
+                }
+                .shared(&exchange)?;
                 results.ok_or_else(|| Failure::new(EXIT_TEMPORARY, &ENDED))
             };
             let fleet = &match Fleet::new(&toml, &[], &read, &simulate) {
@@ -265,9 +324,19 @@ impl Opened {
             let file =
                 file.and_then(|own| Configured::new(own.name, &own.text, &fleet.scenario.name));
             let told = |line: Value| Ok(write(&line.to_string())?);
-            Drilled { fleet, toml: &toml, file }.tell(&told).or_else(|Failure { text, .. }| {
+            Drilled {
+                fleet,
+                toml: &toml,
+                file,
+            }
+            .tell(&told)
+            .or_else(|Failure { text, .. }| {
                 let text = strip_str(&text).to_string();
-                write(&refusal(422, text.trim().trim_start_matches("error: ")).1.to_string())
+                write(
+                    &refusal(422, text.trim().trim_start_matches("error: "))
+                        .1
+                        .to_string(),
+                )
             })
         })))
     }

@@ -31,7 +31,12 @@ impl Opened {
         let toml = file.map_or_else(|| Ok(START.to_owned()), scenario::read)?;
         let named = named_files(&toml);
         let file = file.unwrap_or(Path::new("")).to_owned();
-        Ok(Self { file, toml, named, traces: crate::traces() })
+        Ok(Self {
+            file,
+            toml,
+            named,
+            traces: crate::traces(),
+        })
     }
 
     /// The scenario of the user, if there is one.
@@ -51,13 +56,20 @@ impl Opened {
         let names = given.policies.iter().map(PolicyConfig::name);
         let sides: Vec<&str> = match sides {
             [] => names
-                .chain(OTHERS.into_iter().filter(|other| *other != given.policies[0].name()))
+                .chain(
+                    OTHERS
+                        .into_iter()
+                        .filter(|other| *other != given.policies[0].name()),
+                )
                 .take(2)
                 .collect(),
             sides => sides.iter().map(String::as_str).collect(),
         };
         // Bounds may be on other policies.
-        let overrides = [("policy", json!(sides).to_string()), ("expect", "{}".to_owned())];
+        let overrides = [
+            ("policy", json!(sides).to_string()),
+            ("expect", "{}".to_owned()),
+        ];
         let mut scenario =
             self.read(toml, &overrides.map(|(key, value)| (key.to_owned(), value)))?;
         scenario.adopt(given);
@@ -102,14 +114,20 @@ impl Opened {
     }
 
     pub fn plan(&self, scenario: Scenario, toml: &str) -> Checked<Plan> {
-        let inputs = Inputs { scenario: toml.to_owned(), ..Inputs::default() };
+        let inputs = Inputs {
+            scenario: toml.to_owned(),
+            ..Inputs::default()
+        };
         let file = self.home(&scenario);
         Plan::of_scenario(scenario, inputs, &file)
     }
 
     /// A plan of scenarios that were made of this text, each with its name.
     pub fn plan_of(&self, scenarios: Vec<(String, Scenario)>, toml: &str) -> Checked<Plan> {
-        let inputs = Inputs { scenario: toml.to_owned(), ..Inputs::default() };
+        let inputs = Inputs {
+            scenario: toml.to_owned(),
+            ..Inputs::default()
+        };
         let first = scenarios.first();
         let file = first.map_or_else(|| self.file.clone(), |(_, scenario)| self.home(scenario));
         Plan::of_scenarios("accident", scenarios, inputs, &file)
@@ -129,12 +147,14 @@ impl Opened {
 
 /// The samples by the question that they answer.
 pub fn samples() -> Vec<Value> {
-    let samples = files::questions().into_iter().flat_map(|(question, samples)| {
-        samples.into_iter().map(move |sample| {
+    let samples = files::questions()
+        .into_iter()
+        .flat_map(|(question, samples)| {
+            samples.into_iter().map(move |sample| {
             let about = files::about(sample.text);
             json!({ "name": sample.name, "about": about, "group": question, "toml": sample.text })
         })
-    });
+        });
     samples.collect()
 }
 
@@ -146,7 +166,10 @@ fn named_files(toml: &str) -> Vec<String> {
 fn files_in(key: &str, value: &toml::Value) -> Vec<String> {
     match value {
         toml::Value::String(name) if key == "file" => vec![name.clone()],
-        toml::Value::Table(all) => all.iter().flat_map(|(key, one)| files_in(key, one)).collect(),
+        toml::Value::Table(all) => all
+            .iter()
+            .flat_map(|(key, one)| files_in(key, one))
+            .collect(),
         toml::Value::Array(all) => all.iter().flat_map(|one| files_in("", one)).collect(),
         _ => Vec::new(),
     }

@@ -20,8 +20,16 @@ pub struct Configuration {
 const KEEP: [(&str, &str, u64); 5] = [
     ("nginx", "keepalive_timeout", 60),
     ("aws_alb", "idle_timeout.timeout_seconds", 60),
-    ("envoy", "cluster.common_http_protocol_options.idle_timeout", 3_600),
-    ("traefik", "transport.forwarding_timeouts.idle_conn_timeout", 90),
+    (
+        "envoy",
+        "cluster.common_http_protocol_options.idle_timeout",
+        3_600,
+    ),
+    (
+        "traefik",
+        "transport.forwarding_timeouts.idle_conn_timeout",
+        90,
+    ),
     ("caddy", "transport keepalive", 120),
 ];
 /// And when they close those of their clients.
@@ -34,7 +42,14 @@ const CLOSE: [(&str, &str, u64); 4] = [
 /// What a group of proxies has of its configuration. What it can do and how long it takes are those of any proxy.
 const OF_PROXIES: [&str; 6] = ["name", "count", "weight", "priority", "limit", "pre_stop"];
 /// Keys that a fleet behind has from the whole file.
-const OF_FILE: [&str; 6] = ["name", "duration", "warmup", "replications", "network", "engine"];
+const OF_FILE: [&str; 6] = [
+    "name",
+    "duration",
+    "warmup",
+    "replications",
+    "network",
+    "engine",
+];
 
 /// Of `10.0.0.1:80`, `80` and `http://web`; or the path of a socket.
 fn port(address: &str) -> &str {
@@ -42,7 +57,8 @@ fn port(address: &str) -> &str {
         return &address[path..];
     }
     let port = host(address).rsplit(':').next();
-    port.filter(|port| port.parse::<u16>().is_ok()).unwrap_or("80")
+    port.filter(|port| port.parse::<u16>().is_ok())
+        .unwrap_or("80")
 }
 
 /// `bind *:80` of HAProxy, `listen 80` of NGINX, and listeners of Envoy.
@@ -56,13 +72,17 @@ fn ports(text: &str) -> Vec<String> {
         };
         words.next().filter(|address| is_bind && !is_name(address))
     });
-    let mut ports: Vec<String> =
-        addresses.flat_map(|all| all.split(',')).map(|address| port(address).to_owned()).collect();
+    let mut ports: Vec<String> = addresses
+        .flat_map(|all| all.split(','))
+        .map(|address| port(address).to_owned())
+        .collect();
     if text.contains("filter_chains") {
         let of_listener =
             |node: Node<'_>| node.text_of("address.socket_address.port_value").to_owned();
         let listeners = yaml::read(text, |documents| {
-            let all = documents.iter().flat_map(|document| document.with(&["filter_chains"]));
+            let all = documents
+                .iter()
+                .flat_map(|document| document.with(&["filter_chains"]));
             all.map(of_listener).collect::<Vec<_>>()
         });
         ports.extend(listeners.unwrap_or_default());
@@ -72,7 +92,11 @@ fn ports(text: &str) -> Vec<String> {
 
 impl Configuration {
     pub fn new(name: String, fleets: Vec<Fleet>, text: &str) -> Self {
-        Self { name, fleets, ports: ports(text) }
+        Self {
+            name,
+            fleets,
+            ports: ports(text),
+        }
     }
 
     /// The fleet whose servers are the proxies of the other one. Load balancers beside each other have the same servers.
@@ -91,7 +115,11 @@ impl Configuration {
     pub fn joined(mut all: Vec<Self>) -> Result<Option<Self>, String> {
         let [one, other] = &all[..] else {
             let problem = "these are more than two configurations: import one at a time";
-            return if all.len() > 2 { Err(problem.to_owned()) } else { Ok(all.pop()) };
+            return if all.len() > 2 {
+                Err(problem.to_owned())
+            } else {
+                Ok(all.pop())
+            };
         };
         let found = one.forwarding(other).map(|front| (front, 1));
         let Some((front, behind)) = found.or_else(|| Some((other.forwarding(one)?, 0))) else {
@@ -111,7 +139,11 @@ impl Configuration {
 
 impl Server {
     fn address(&self) -> &str {
-        if self.address.is_empty() { &self.name } else { &self.address }
+        if self.address.is_empty() {
+            &self.name
+        } else {
+            &self.address
+        }
     }
 
     /// Whether it is known by a name: its DNS answer may have any number of addresses.
@@ -124,7 +156,9 @@ impl Server {
 impl Fleet {
     /// The proxies in front of it.
     pub(super) fn in_front(&self) -> Result<Option<Imported>, String> {
-        let Some(front) = &self.front else { return Ok(None) };
+        let Some(front) = &self.front else {
+            return Ok(None);
+        };
         let mut imported = front.imported()?;
         let keeps = front.system != "nginx" || front.says("keepalive").is_some();
         if let (Some(kept_s), Some(closed_s)) = (front.idle_s(&KEEP), self.idle_s(&CLOSE))
@@ -142,18 +176,25 @@ impl Fleet {
 
     /// The last one counts.
     pub(super) fn says(&self, directive: &str) -> Option<&str> {
-        self.directives.iter().rev().find_map(|one| rest(&one.text, directive))
+        self.directives
+            .iter()
+            .rev()
+            .find_map(|one| rest(&one.text, directive))
     }
 
     fn idle_s(&self, rows: &[(&str, &str, u64)]) -> Option<u64> {
         let (system, directive, usual_s) = rows.iter().find(|row| row.0 == self.system)?;
-        let said = self.says(directive).and_then(|text| time_ns(text.split(' ').next()?, system));
+        let said = self
+            .says(directive)
+            .and_then(|text| time_ns(text.split(' ').next()?, system));
         Some(said.map_or(*usual_s, |ns| ns / SECOND))
     }
 
     pub(super) fn put_behind(&mut self, front: Self) {
         // Each proxy sends to all zones.
-        self.servers.iter_mut().for_each(|server| server.zone.clear());
+        self.servers
+            .iter_mut()
+            .for_each(|server| server.zone.clear());
         self.front = Some(Box::new(front));
     }
 }
@@ -191,9 +232,17 @@ impl Imported {
     /// The whole way of a request: the proxies `in_front` call this fleet, whose keys go to a table of their own.
     #[must_use]
     pub fn behind(mut self, in_front: Self) -> Self {
-        let Self { mut settings, mut found, mut open, mut guessed, .. } = in_front;
+        let Self {
+            mut settings,
+            mut found,
+            mut open,
+            mut guessed,
+            ..
+        } = in_front;
         let is_lost = |line: &mut String| {
-            ["servers.autoscale", "servers.liveness"].iter().any(|key| line.contains(key))
+            ["servers.autoscale", "servers.liveness"]
+                .iter()
+                .any(|key| line.contains(key))
         };
         if found.extract_if(.., is_lost).count() > 0 {
             open.push(
@@ -201,10 +250,17 @@ impl Imported {
                     .to_owned(),
             );
         }
-        for line in found.iter_mut().chain(&mut open).filter(|line| line.contains("line ")) {
+        for line in found
+            .iter_mut()
+            .chain(&mut open)
+            .filter(|line| line.contains("line "))
+        {
             line.insert_str(0, "in front, ");
         }
-        let name = self.settings["name"].as_str().unwrap_or_default().replace('.', "-");
+        let name = self.settings["name"]
+            .as_str()
+            .unwrap_or_default()
+            .replace('.', "-");
         if take(&mut self.settings, "sticky").is_some() {
             open.push("sticky: clients are not tied to servers behind proxies".to_owned());
         }
@@ -220,13 +276,22 @@ impl Imported {
         guessed.append(&mut self.guessed);
         let behind = Table::from_iter([(name, self.settings.into())]);
         settings.insert("fleet".to_owned(), behind.into());
-        Self { settings, found, open, guessed, fitted: self.fitted }
+        Self {
+            settings,
+            found,
+            open,
+            guessed,
+            fitted: self.fitted,
+        }
     }
 
     /// The key of a guess. If the first servers are proxies, `servers.N` are those behind.
     pub fn key(&self, guess: &str) -> String {
         let behind = at(&self.settings, "servers.0.calls").and_then(Value::as_str);
         let behind = behind.filter(|_| guess.starts_with("servers.N."));
-        behind.map_or_else(|| guess.to_owned(), |fleet| format!("fleet.{fleet}.{guess}"))
+        behind.map_or_else(
+            || guess.to_owned(),
+            |fleet| format!("fleet.{fleet}.{guess}"),
+        )
     }
 }

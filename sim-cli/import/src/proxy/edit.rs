@@ -44,7 +44,11 @@ impl Configured {
         let mut fleets = read(text)?.ok()?;
         fleets.retain(|fleet| usable_name(&fleet.name) == scenario && fleet.front.is_none());
         let fleet = chosen(&fleets, None)?.clone();
-        Some(Self { name, lines: text.lines().map(str::to_owned).collect(), fleet })
+        Some(Self {
+            name,
+            lines: text.lines().map(str::to_owned).collect(),
+            fleet,
+        })
     }
 
     /// The numbers of the lines that `other` does not have, counted from 1. Comments and blank
@@ -87,16 +91,18 @@ impl Configured {
     /// In the order of the file. `None`: the file has no such place, or none in lines of its own.
     pub fn edits(&self, advice: &[Advice<'_>]) -> Option<Vec<Edit>> {
         let edits =
-            advice.iter().map(|Advice { text, spot, path }| match (self.fleet.system, *spot) {
-                _ if !path.is_empty() => Some(vec![self.entry(path, text)?]),
-                ("haproxy", "backend") => Some(vec![self.of_backend(text)]),
-                ("haproxy", "servers") => self.of_default_server(text),
-                ("nginx", "upstream") => Some(vec![self.method(text)?]),
-                ("nginx", "server") => self.of_servers(text),
-                ("nginx", "location") => Some(vec![self.of_location(text)?]),
-                ("caddy", _) => Some(vec![self.of_reverse_proxy(text)?]),
-                _ => None,
-            });
+            advice.iter().map(
+                |Advice { text, spot, path }| match (self.fleet.system, *spot) {
+                    _ if !path.is_empty() => Some(vec![self.entry(path, text)?]),
+                    ("haproxy", "backend") => Some(vec![self.of_backend(text)]),
+                    ("haproxy", "servers") => self.of_default_server(text),
+                    ("nginx", "upstream") => Some(vec![self.method(text)?]),
+                    ("nginx", "server") => self.of_servers(text),
+                    ("nginx", "location") => Some(vec![self.of_location(text)?]),
+                    ("caddy", _) => Some(vec![self.of_reverse_proxy(text)?]),
+                    _ => None,
+                },
+            );
         let mut all = edits.collect::<Option<Vec<_>>>()?.concat();
         all.retain(|edit| edit.lines.len() != 1 || edit.text != self.line(edit.lines.start));
         all.sort_by_key(|edit| (edit.lines.start, edit.lines.end));
@@ -126,16 +132,25 @@ impl Configured {
     }
 
     fn line(&self, number: usize) -> &str {
-        self.lines.get(number.wrapping_sub(1)).map_or("", String::as_str)
+        self.lines
+            .get(number.wrapping_sub(1))
+            .map_or("", String::as_str)
     }
 
     /// A line without its indentation and its comment.
     fn code(&self, number: usize) -> &str {
-        self.line(number).split('#').next().unwrap_or_default().trim()
+        self.line(number)
+            .split('#')
+            .next()
+            .unwrap_or_default()
+            .trim()
     }
 
     fn words(&self, number: usize) -> Vec<&str> {
-        self.code(number).trim_end_matches(';').split_whitespace().collect()
+        self.code(number)
+            .trim_end_matches(';')
+            .split_whitespace()
+            .collect()
     }
 
     /// The text, indented as this line.
@@ -146,11 +161,17 @@ impl Configured {
     }
 
     fn replace(&self, number: usize, text: &str) -> Edit {
-        Edit { lines: number..number + 1, text: self.like(number, text) }
+        Edit {
+            lines: number..number + 1,
+            text: self.like(number, text),
+        }
     }
 
     fn before(&self, number: usize, text: &str) -> Edit {
-        Edit { lines: number..number, text: self.like(number, text) }
+        Edit {
+            lines: number..number,
+            text: self.like(number, text),
+        }
     }
 
     /// The lines of a section of HAProxy that say anything, apart from its head.
@@ -196,12 +217,22 @@ impl Configured {
             (words != self.words(at)).then(|| self.replace(at, &words.join(" ")))
         };
         let is = |at: &usize, kinds: &[&str]| kinds.contains(&self.words(*at)[0]);
-        let first = self.section().find(|at| is(at, &["server", "server-template"]))?;
-        let usual = self.section().filter(|at| *at < first && is(at, &["default-server"])).last();
+        let first = self
+            .section()
+            .find(|at| is(at, &["server", "server-template"]))?;
+        let usual = self
+            .section()
+            .filter(|at| *at < first && is(at, &["default-server"]))
+            .last();
         let usual = usual.map_or_else(|| Some(self.before(first, text)), |at| with(at, true));
         let kinds = ["server", "server-template", "default-server"];
         let later = self.section().filter(|at| *at >= first && is(at, &kinds));
-        Some(usual.into_iter().chain(later.filter_map(|at| with(at, false))).collect())
+        Some(
+            usual
+                .into_iter()
+                .chain(later.filter_map(|at| with(at, false)))
+                .collect(),
+        )
     }
 
     /// NGINX: this line, if it is one statement and nothing else.
@@ -212,14 +243,29 @@ impl Configured {
 
     /// The line of a directive with one of these names.
     fn find(&self, names: &[&str]) -> Option<usize> {
-        let has_name = |text: &str| names.iter().any(|name| text.split(' ').next() == Some(name));
-        self.fleet.directives.iter().find(|own| has_name(&own.text)).map(|own| own.line)
+        let has_name = |text: &str| {
+            names
+                .iter()
+                .any(|name| text.split(' ').next() == Some(name))
+        };
+        self.fleet
+            .directives
+            .iter()
+            .find(|own| has_name(&own.text))
+            .map(|own| own.line)
     }
 
     fn server_lines(&self) -> impl Iterator<Item = Option<usize>> {
-        let lines = self.fleet.servers.iter().map(|server| server.directives.first());
+        let lines = self
+            .fleet
+            .servers
+            .iter()
+            .map(|server| server.directives.first());
         // Without an `upstream` there is no such line.
-        lines.map(|own| self.statement(own?.line).filter(|at| self.words(*at)[0] == "server"))
+        lines.map(|own| {
+            self.statement(own?.line)
+                .filter(|at| self.words(*at)[0] == "server")
+        })
     }
 
     fn method(&self, text: &str) -> Option<Edit> {
@@ -228,7 +274,10 @@ impl Configured {
         }
         // It must stand before `keepalive`.
         let first = self.server_lines().next()??;
-        Some(self.before(self.find(&["keepalive"]).map_or(first, |at| at.min(first)), text))
+        Some(self.before(
+            self.find(&["keepalive"]).map_or(first, |at| at.min(first)),
+            text,
+        ))
     }
 
     fn of_servers(&self, text: &str) -> Option<Vec<Edit>> {
@@ -263,7 +312,10 @@ impl Configured {
         match self.find(&[text.split(' ').next()?]) {
             Some(at) => (!self.code(at).ends_with('{')).then(|| self.replace(at, text)),
             None if self.code(head).ends_with('{') => Some(self.before(head + 1, text)),
-            None => Some(Edit { lines: head..head, text: format!("\t{text}") }),
+            None => Some(Edit {
+                lines: head..head,
+                text: format!("\t{text}"),
+            }),
         }
     }
 
@@ -272,7 +324,9 @@ impl Configured {
         let line = self.line(number);
         let entry = line.trim_start_matches([' ', '-']);
         let (key, _) = entry.split_once(':')?;
-        let is_plain = key.chars().all(|c| c.is_alphanumeric() || "._-/".contains(c));
+        let is_plain = key
+            .chars()
+            .all(|c| c.is_alphanumeric() || "._-/".contains(c));
         is_plain.then_some((line.len() - entry.len(), key))
     }
 
@@ -290,7 +344,11 @@ impl Configured {
     /// YAML: an entry of the table at a path, with what the file has in it already.
     fn entry(&self, path: &str, text: &str) -> Option<Edit> {
         let is_table = |text: &str| rest(text, path) == Some("") && !is_below(text, path);
-        let tables = self.fleet.directives.iter().filter(|own| is_table(&own.text));
+        let tables = self
+            .fleet
+            .directives
+            .iter()
+            .filter(|own| is_table(&own.text));
         let (outer, last) = path.rsplit_once('.').unwrap_or(("", path));
         let within = format!("{last}: {{{text}}}");
         let first = match tables.map(|own| own.line).collect::<Vec<_>>()[..] {
@@ -315,9 +373,14 @@ impl Configured {
         let is_named = |at: usize| self.key(at).is_some_and(|(_, key)| is_same(key, name));
         let Some(lines) = entries.find(|lines| is_named(lines.start)) else {
             let at = self.extent(first, column).end;
-            return Some(Edit { lines: at..at, text: " ".repeat(column) + &text });
+            return Some(Edit {
+                lines: at..at,
+                text: " ".repeat(column) + &text,
+            });
         };
-        let old = lines.clone().map(|at| self.line(at).get(column..).unwrap_or_default());
+        let old = lines
+            .clone()
+            .map(|at| self.line(at).get(column..).unwrap_or_default());
         let both = format!("{}\n---\n{text}", old.collect::<Vec<_>>().join("\n"));
         let merged =
             yaml::read(&both, |both| Some(merged(*both.first()?, *both.get(1)?))).ok()??;
@@ -354,6 +417,8 @@ fn merged(old: Node<'_>, new: Node<'_>) -> String {
         };
         (key, text)
     });
-    let added = new.entries("").filter(|(key, _)| old.entries("").all(|own| !is_same(own.0, key)));
+    let added = new
+        .entries("")
+        .filter(|(key, _)| old.entries("").all(|own| !is_same(own.0, key)));
     yaml::table(kept.chain(added.map(|(key, value)| (key, value.flow(&[])))))
 }

@@ -34,8 +34,14 @@ const GUESSED: &str = "duration = '60s'\nworkload.arrivals.poisson.rate = '60%'"
 const GUESSED_OF_SERVERS: &str =
     "capacity = 16\nbacklog = 'unbounded'\nservice.exponential.mean = '50ms'";
 const GUESSES: [(&str, &str); 4] = [
-    (RATE, "How many requests come? Import a log too, or `--rate 1200/s`"),
-    (SERVICE, "How long does a server work on a request? Import a log too"),
+    (
+        RATE,
+        "How many requests come? Import a log too, or `--rate 1200/s`",
+    ),
+    (
+        SERVICE,
+        "How long does a server work on a request? Import a log too",
+    ),
     (CAPACITY, HOW_BUSY),
     (
         NODES,
@@ -49,7 +55,10 @@ pub fn guessed() -> Imported {
         "name = 'fleet'\npolicy = 'round_robin'\n{GUESSED}\n[[servers]]\ncount = 1\n{GUESSED_OF_SERVERS}"
     );
     let more = [
-        (COUNT, "How many servers are there? Import the configuration of their load balancer too"),
+        (
+            COUNT,
+            "How many servers are there? Import the configuration of their load balancer too",
+        ),
         ("policy", HOW_SELECTED),
     ];
     let guessed = [&GUESSES[..], &more].concat();
@@ -61,13 +70,19 @@ pub fn guessed() -> Imported {
 }
 
 fn asked(guesses: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
-    guesses.iter().map(|(key, ask)| (*key, (*ask).to_owned())).collect()
+    guesses
+        .iter()
+        .map(|(key, ask)| (*key, (*ask).to_owned()))
+        .collect()
 }
 
 /// The fleet with this name, or else the one with the most servers, the first one among equals.
 pub fn chosen<'f>(fleets: &'f [Fleet], name: Option<&str>) -> Option<&'f Fleet> {
     let is_named = |fleet: &Fleet| fleet.size() > 0 && name == Some(&fleet.name);
-    fleets.iter().rev().max_by_key(|fleet| (is_named(fleet), fleet.size()))
+    fleets
+        .iter()
+        .rev()
+        .max_by_key(|fleet| (is_named(fleet), fleet.size()))
 }
 
 /// The proxies in front of the one that [`imported`] returns.
@@ -78,35 +93,58 @@ pub fn in_front(fleets: &[Fleet], name: Option<&str>) -> Result<Option<Imported>
 pub fn imported(fleets: &[Fleet], name: Option<&str>) -> Result<Imported, String> {
     let fleet = chosen(fleets, name).ok_or("the file lists no servers: add the part that does")?;
     let mut imported = fleet.imported()?;
-    let others = fleets.iter().filter(|other| other.line != fleet.line && other.size() > 0);
+    let others = fleets
+        .iter()
+        .filter(|other| other.line != fleet.line && other.size() > 0);
     let others = others.map(|other| format!("{} (line {})", other.name, other.line));
     let others: Vec<String> = others.collect();
     if let Some(name) = name.filter(|name| !name.is_empty() && *name != fleet.name) {
-        imported
-            .open
-            .push(format!("none is called {name}, so this is the largest, {}", fleet.name));
+        imported.open.push(format!(
+            "none is called {name}, so this is the largest, {}",
+            fleet.name
+        ));
     }
     if !others.is_empty() {
         let others = listed(&others);
-        imported.open.push(format!("left out: {others}; for another one: --backend NAME"));
+        imported.open.push(format!(
+            "left out: {others}; for another one: --backend NAME"
+        ));
     }
     Ok(imported)
 }
 
 impl Fleet {
     fn size(&self) -> u64 {
-        self.servers.iter().map(|server| u64::from(server.count)).sum()
+        self.servers
+            .iter()
+            .map(|server| u64::from(server.count))
+            .sum()
     }
 
     /// Whether a log means one of its servers: names may lack the port.
     pub fn has(&self, server: &str) -> bool {
         let is_port = |rest: &str| rest.is_empty() || rest.starts_with(':');
-        let names = self.servers.iter().map(|one| &*one.name).filter(|name| !name.is_empty());
-        names.filter_map(|name| server.strip_prefix(name)).any(is_port)
+        let names = self
+            .servers
+            .iter()
+            .map(|one| &*one.name)
+            .filter(|name| !name.is_empty());
+        names
+            .filter_map(|name| server.strip_prefix(name))
+            .any(is_port)
     }
 
     pub(super) fn imported(&self) -> Result<Imported, String> {
-        let Self { system, kind, name, line, directives, beside, servers, .. } = self;
+        let Self {
+            system,
+            kind,
+            name,
+            line,
+            directives,
+            beside,
+            servers,
+            ..
+        } = self;
         let system = System::of(system).expect("a system");
         let (mut notes, mut open, mut guessed) = (Notes::default(), Vec::new(), asked(&GUESSES));
         let mut meanings = Directives::of(system.name, defaults(system, false, None));
@@ -135,7 +173,10 @@ impl Fleet {
             && server.is_name()
             && system.name != "haproxy"
         {
-            guessed.push((COUNT, format!("How many servers does `{}` stand for?", server.name)));
+            guessed.push((
+                COUNT,
+                format!("How many servers does `{}` stand for?", server.name),
+            ));
         }
 
         let mut settings: Table = GUESSED.parse().expect("TOML");
@@ -145,8 +186,17 @@ impl Fleet {
             open.push(format!("line {line}: {}", reason.warning()));
         }
         let mut keep = BTreeSet::new();
-        for Reliance { line, settings, reason } in reliances(self) {
-            keep.extend(settings.iter().map(|setting| KeptSetting::WORDS[*setting as usize]));
+        for Reliance {
+            line,
+            settings,
+            reason,
+        } in reliances(self)
+        {
+            keep.extend(
+                settings
+                    .iter()
+                    .map(|setting| KeptSetting::WORDS[*setting as usize]),
+            );
             open.push(format!("line {line}: {reason}"));
         }
         if !keep.is_empty() {
@@ -156,12 +206,18 @@ impl Fleet {
         settings.insert("servers".to_owned(), groups(&servers, &holding).into());
         // An autoscaler adds servers before they are busier than that.
         if let Some(target) = at(&settings, "servers.0.autoscale.target").map(Value::to_string)
-            && target.trim_matches(['"', '%']).parse().is_ok_and(|percent: u32| percent < 60)
+            && target
+                .trim_matches(['"', '%'])
+                .parse()
+                .is_ok_and(|percent: u32| percent < 60)
         {
             set(&mut settings, RATE, &target);
         }
         // What the first server says wins.
-        let said = servers.iter().rev().flat_map(|(_, said)| said.iter().cloned());
+        let said = servers
+            .iter()
+            .rev()
+            .flat_map(|(_, said)| said.iter().cloned());
         let mut all: Vec<Effect> = said.chain(of_fleet).collect();
         let zones: BTreeMap<&str, u32> = servers.iter().map(|(one, _)| (&*one.zone, 1)).collect();
         let is_of_zones = |effect: &Effect| effect.key.starts_with("zones");
@@ -192,36 +248,57 @@ impl Fleet {
         holding.dedup();
         holding.extend([own, settings.clone()]);
         // The first of equal directives is named.
-        all.iter().rev().for_each(|effect| effect.announce(&holding, &mut notes));
+        all.iter()
+            .rev()
+            .for_each(|effect| effect.announce(&holding, &mut notes));
         let servers = counted(crate::servers(&settings) as u64, "server");
-        let found = format!("{}: {kind} {name} has {servers} under {policy}", system.title);
+        let found = format!(
+            "{}: {kind} {name} has {servers} under {policy}",
+            system.title
+        );
         let mut notes = Imported::from(notes);
         notes.found.insert(0, found);
         notes.open.append(&mut open);
-        Ok(Imported { settings, guessed, ..notes })
+        Ok(Imported {
+            settings,
+            guessed,
+            ..notes
+        })
     }
 }
 
 /// What a system does, and the parameters of a policy.
 fn defaults(system: &System, is_plain: bool, policy: Option<&str>) -> Table {
-    let (_, settings) = system.settings(&Variant { is_plain, ..system.variant() });
+    let (_, settings) = system.settings(&Variant {
+        is_plain,
+        ..system.variant()
+    });
     let parameters = policy
         .and_then(Preset::named)
         .into_iter()
         .flat_map(|preset| preset.settings.iter().copied());
-    let settings = settings.into_iter().chain(parameters.filter(|own| own.since.is_empty()));
+    let settings = settings
+        .into_iter()
+        .chain(parameters.filter(|own| own.since.is_empty()));
     let lines = settings.map(|Setting { key, value, .. }| format!("{key} = {value}\n"));
-    lines.collect::<String>().parse().expect("defaults are TOML")
+    lines
+        .collect::<String>()
+        .parse()
+        .expect("defaults are TOML")
 }
 
 /// Adds the policy that stands for all that a load balancer does, and returns its name. What it has no use for is taken out
 /// of `own`.
 fn add_policy(system: &System, own: &mut Table, settings: &mut Table) -> String {
-    let named = own.remove("policy").and_then(|name| name.as_str().map(str::to_owned));
+    let named = own
+        .remove("policy")
+        .and_then(|name| name.as_str().map(str::to_owned));
     let usual = defaults(system, false, None);
     let lacks = |table: &&str| usual.contains_key(*table) && !own.contains_key(*table);
     let is_plain = ["health_checks", "outlier_ejection"].iter().any(lacks);
-    let parameters = named.as_deref().unwrap_or(system.settings(&system.variant()).0);
+    let parameters = named
+        .as_deref()
+        .unwrap_or(system.settings(&system.variant()).0);
     let defaults = defaults(system, is_plain, Some(parameters));
     own.retain(|key, _| OF_BALANCERS.contains(&key) || defaults.contains_key(key));
     let mut own = own.clone();
@@ -242,7 +319,10 @@ fn add_policy(system: &System, own: &mut Table, settings: &mut Table) -> String 
 
 /// Retries that are on by default can only be changed, not left out.
 fn undo_retries(own: &mut Table, defaults: &Table) {
-    let (waits, timeout) = ("workload.retries.backoff", "workload.retries.attempt_timeout");
+    let (waits, timeout) = (
+        "workload.retries.backoff",
+        "workload.retries.attempt_timeout",
+    );
     match (at(own, RETRIES), at(defaults, RETRIES)) {
         (None, Some(_)) => set(own, "workload.retries.max", "0"),
         (Some(_), _) if at(own, waits).is_none() && at(defaults, waits).is_some() => {
@@ -274,7 +354,10 @@ fn leave_out(defaults: &Table, own: &mut Table) {
 fn of_servers(servers: &[(&Server, Vec<Effect>)], of_all: &[Effect]) -> Vec<Table> {
     let own = |(_, said): &(_, Vec<Effect>)| {
         let mut settings = Table::new();
-        let said = of_all.iter().chain(said).filter(|effect| effect.key.starts_with("servers."));
+        let said = of_all
+            .iter()
+            .chain(said)
+            .filter(|effect| effect.key.starts_with("servers."));
         apply(&mut settings, said.cloned().collect());
         settings
     };
@@ -284,10 +367,14 @@ fn of_servers(servers: &[(&Server, Vec<Effect>)], of_all: &[Effect]) -> Vec<Tabl
 /// Servers that are alike are a group.
 fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> {
     let mut groups: Vec<(Table, BTreeMap<&str, u32>, &str)> = Vec::new();
-    let usual: Table = "servers = { priority = 0, weight = 1 }".parse().expect("TOML");
+    let usual: Table = "servers = { priority = 0, weight = 1 }"
+        .parse()
+        .expect("TOML");
     for ((server, _), mut settings) in servers.iter().zip(settings.iter().cloned()) {
         leave_out(&usual, &mut settings);
-        let group = settings.remove("servers").and_then(|group| group.as_table().cloned());
+        let group = settings
+            .remove("servers")
+            .and_then(|group| group.as_table().cloned());
         let group = group.unwrap_or_default();
         let known = groups.iter().position(|(known, ..)| *known == group);
         let number = known.unwrap_or(groups.len());
@@ -303,8 +390,9 @@ fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> 
         let mut group: Table = GUESSED_OF_SERVERS.parse().expect("TOML");
         lay(&mut group, own);
         // A load balancer that sends fewer would make the guess an overload.
-        if let Some(limit) =
-            group.get("limit").filter(|limit| limit.as_integer() < group["capacity"].as_integer())
+        if let Some(limit) = group
+            .get("limit")
+            .filter(|limit| limit.as_integer() < group["capacity"].as_integer())
         {
             group.insert("capacity".to_owned(), limit.clone());
         }
@@ -319,17 +407,36 @@ fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> 
 
 /// `count` by zone, or of all if the zone of some is unknown.
 fn count(zones: &BTreeMap<&str, u32>) -> (String, Value) {
-    let by_zone = zones.iter().map(|(zone, count)| (usable_name(zone), i64::from(*count).into()));
-    let all = || zones.values().map(|count| i64::from(*count)).sum::<i64>().into();
+    let by_zone = zones
+        .iter()
+        .map(|(zone, count)| (usable_name(zone), i64::from(*count).into()));
+    let all = || {
+        zones
+            .values()
+            .map(|count| i64::from(*count))
+            .sum::<i64>()
+            .into()
+    };
     let is_known = !zones.contains_key("");
-    ("count".to_owned(), if is_known { by_zone.collect::<Table>().into() } else { all() })
+    (
+        "count".to_owned(),
+        if is_known {
+            by_zone.collect::<Table>().into()
+        } else {
+            all()
+        },
+    )
 }
 
 /// `web` for `web-1`; empty for addresses.
 fn group_name(server: &str) -> &str {
     let name = server.trim_end_matches(|c: char| !c.is_ascii_alphabetic());
     let fits = name.len() <= 100 && name.chars().all(is_of_name);
-    if fits && name.starts_with(|c: char| c.is_ascii_alphabetic()) { name } else { "" }
+    if fits && name.starts_with(|c: char| c.is_ascii_alphabetic()) {
+        name
+    } else {
+        ""
+    }
 }
 
 /// What holds for some servers only, and in lbsim for all.

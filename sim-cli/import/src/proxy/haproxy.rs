@@ -16,7 +16,9 @@ const FLAGS: &str = "agent-check allow-0rtt backup check check-reuse-pool check-
 const PRIORITY_MAX: usize = 127;
 
 pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
-    let mut words = text.lines().filter_map(|line| line.split_whitespace().next());
+    let mut words = text
+        .lines()
+        .filter_map(|line| line.split_whitespace().next());
     let first = words.find(|word| !word.starts_with('#'))?;
     let lines = || statements(&format!("{text}\n"), &['\n']);
     is_section(first).then(|| lines().map(sections))
@@ -35,9 +37,16 @@ fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
             read(section, line, &words);
         }
     }
-    let fleets = sections.iter().filter(|fleet| matches!(&*fleet.kind, "backend" | "listen"));
+    let fleets = sections
+        .iter()
+        .filter(|fleet| matches!(&*fleet.kind, "backend" | "listen"));
     let fleets = fleets.map(|fleet| on_ring(with_frontends(fleet.clone(), &sections)));
-    fleets.map(|fleet| Fleet { not_http: not_http(&fleet), ..fleet }).collect()
+    fleets
+        .map(|fleet| Fleet {
+            not_http: not_http(&fleet),
+            ..fleet
+        })
+        .collect()
 }
 
 /// Source: HAProxy configuration.txt, `mode`. The default is `tcp`.
@@ -53,19 +62,31 @@ fn not_http(backend: &Fleet) -> Option<NotHttp> {
 fn with_frontends(mut fleet: Fleet, sections: &[Fleet]) -> Fleet {
     let is_limit = |one: &Directive| one.text.starts_with("maxconn ");
     if fleet.kind == "backend" {
-        fleet
-            .beside
-            .extend(fleet.directives.extract_if(.., |one| is_limit(one) && one.line > fleet.line));
+        fleet.beside.extend(
+            fleet
+                .directives
+                .extract_if(.., |one| is_limit(one) && one.line > fleet.line),
+        );
     }
     let sends = |one: &Directive| {
         let named = rest(&one.text, "default_backend").or(rest(&one.text, "use_backend"));
         named.and_then(|named| named.split(' ').next()) == Some(&fleet.name)
     };
-    for frontend in
-        sections.iter().filter(|own| own.kind != "defaults" && own.directives.iter().any(sends))
+    for frontend in sections
+        .iter()
+        .filter(|own| own.kind != "defaults" && own.directives.iter().any(sends))
     {
-        for own in frontend.directives.iter().filter(|own| own.line > frontend.line) {
-            if is_limit(own) { &mut fleet.directives } else { &mut fleet.beside }.push(own.clone());
+        for own in frontend
+            .directives
+            .iter()
+            .filter(|own| own.line > frontend.line)
+        {
+            if is_limit(own) {
+                &mut fleet.directives
+            } else {
+                &mut fleet.beside
+            }
+            .push(own.clone());
         }
     }
     let most = |words| fleet.says(words)?.parse::<u32>().ok();
@@ -77,7 +98,13 @@ fn with_frontends(mut fleet: Fleet, sections: &[Fleet]) -> Fleet {
 
 /// Hashes lead to a ring if another line says so. It then stands before the directives about it.
 fn on_ring(mut fleet: Fleet) -> Fleet {
-    let last = |words: &str| fleet.directives.iter().rev().find_map(|one| rest(&one.text, words));
+    let last = |words: &str| {
+        fleet
+            .directives
+            .iter()
+            .rev()
+            .find_map(|one| rest(&one.text, words))
+    };
     let hashes = |algorithm: &str| HASHES.iter().any(|hash| rest(algorithm, hash).is_some());
     let is_consistent = last("hash-type").is_some_and(|kind| kind.starts_with("consistent"));
     if is_consistent && last("balance").is_some_and(hashes) {
@@ -99,23 +126,44 @@ fn open(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
         (kind, "defaults") => kind != "defaults" && from.is_none_or(|from| *from == base.name),
         _ => false,
     };
-    let base = earlier.iter().rev().find(is_base).cloned().unwrap_or_default();
+    let base = earlier
+        .iter()
+        .rev()
+        .find(is_base)
+        .cloned()
+        .unwrap_or_default();
     let (kind, name) = (words[0].clone(), words.get(1).cloned().unwrap_or_default());
-    Fleet { system: "haproxy", kind, name, line, ..base }
+    Fleet {
+        system: "haproxy",
+        kind,
+        name,
+        line,
+        ..base
+    }
 }
 
 fn has(directives: &[Directive], text: &str) -> bool {
-    directives.iter().any(|directive| rest(&directive.text, text).is_some())
+    directives
+        .iter()
+        .any(|directive| rest(&directive.text, text).is_some())
 }
 
 fn read(section: &mut Fleet, line: usize, words: &[String]) {
-    let Fleet { kind, directives: all, servers, .. } = section;
+    let Fleet {
+        kind,
+        directives: all,
+        servers,
+        ..
+    } = section;
     let after = |number: usize| words.get(number..).unwrap_or_default();
     match &*words[0] {
         "server" | "server-template" => {
             let is_template = words[0] != "server";
             let usual = all.iter().filter_map(|Directive { line, text }| {
-                Some(Directive { line: *line, text: text.strip_prefix("default-")?.to_owned() })
+                Some(Directive {
+                    line: *line,
+                    text: text.strip_prefix("default-")?.to_owned(),
+                })
             });
             let own = options(line, "server", after(3 + usize::from(is_template)));
             let mut directives: Vec<Directive> = usual.chain(own).collect();
@@ -132,15 +180,29 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
             }
             // Without the option, a backup server waits until those before it are down.
             if has(&directives, "server backup") && !has(all, "option allbackups") {
-                let backups = servers.iter().filter(|one| has(&one.directives, "server backup"));
+                let backups = servers
+                    .iter()
+                    .filter(|one| has(&one.directives, "server backup"));
                 let number = (1 + backups.count()).min(PRIORITY_MAX);
-                directives.push(Directive { line, text: format!("server backup number {number}") });
+                directives.push(Directive {
+                    line,
+                    text: format!("server backup number {number}"),
+                });
             }
             let numbers = words.get(2).filter(|_| is_template);
             let count = numbers.and_then(|numbers| count(numbers)).unwrap_or(1);
             let name = words.get(1).cloned().unwrap_or_default();
-            let address = words.get(2 + usize::from(is_template)).cloned().unwrap_or_default();
-            servers.push(Server { name, address, count, directives, ..Server::default() });
+            let address = words
+                .get(2 + usize::from(is_template))
+                .cloned()
+                .unwrap_or_default();
+            servers.push(Server {
+                name,
+                address,
+                count,
+                directives,
+                ..Server::default()
+            });
         }
         "no" => {
             let text = after(1).join(" ");
@@ -148,14 +210,23 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
         }
         keyword @ ("cookie" | "stick-table" | "default-server") => {
             all.extend(options(line, keyword, after(1)));
-            all.push(Directive { line, text: words.join(" ") });
+            all.push(Directive {
+                line,
+                text: words.join(" "),
+            });
         }
         _ => {
             if words[0] == "bind" && words.iter().any(|word| word == "maxconn") {
-                all.push(Directive { line, text: "bind maxconn".to_owned() });
+                all.push(Directive {
+                    line,
+                    text: "bind maxconn".to_owned(),
+                });
             }
             let global = if kind == "global" { "global " } else { "" };
-            all.push(Directive { line, text: global.to_owned() + &words.join(" ") });
+            all.push(Directive {
+                line,
+                text: global.to_owned() + &words.join(" "),
+            });
         }
     }
 }
@@ -167,13 +238,22 @@ fn options(line: usize, keyword: &str, words: &[String]) -> impl Iterator<Item =
         let is_value = is_next_value && keyword.ends_with("server");
         is_next_value = !is_value && FLAGS.split(' ').all(|flag| rest(word, flag).is_none());
         let mark = if is_value { ".value" } else { "" };
-        let next = words.get(number + 1).filter(|_| is_next_value).map_or("", String::as_str);
-        Directive { line, text: format!("{keyword}{mark} {word} {next}") }
+        let next = words
+            .get(number + 1)
+            .filter(|_| is_next_value)
+            .map_or("", String::as_str);
+        Directive {
+            line,
+            text: format!("{keyword}{mark} {word} {next}"),
+        }
     })
 }
 
 /// Of `5` and `1-5`.
 fn count(numbers: &str) -> Option<u32> {
     let (first, last) = numbers.split_once('-').unwrap_or(("1", numbers));
-    last.parse::<u32>().ok()?.checked_add(1)?.checked_sub(first.parse().ok()?)
+    last.parse::<u32>()
+        .ok()?
+        .checked_add(1)?
+        .checked_sub(first.parse().ok()?)
 }

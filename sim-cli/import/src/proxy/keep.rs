@@ -20,33 +20,56 @@ pub struct Reliance {
 /// For each proxy, the directive that selects the algorithm and the algorithms that treat all
 /// requests and servers alike. Any other one provides affinity or a failover order.
 const INTERCHANGEABLE: [(&str, &str, &[&str]); 5] = [
-    ("haproxy", "balance", &["roundrobin", "static-rr", "leastconn", "random"]),
+    (
+        "haproxy",
+        "balance",
+        &["roundrobin", "static-rr", "leastconn", "random"],
+    ),
     ("nginx", "hash", &[]),
-    ("envoy", "cluster.lb_policy", &["ROUND_ROBIN", "LEAST_REQUEST", "RANDOM"]),
+    (
+        "envoy",
+        "cluster.lb_policy",
+        &["ROUND_ROBIN", "LEAST_REQUEST", "RANDOM"],
+    ),
     ("traefik", "service.load_balancer.strategy", &["wrr", "p2c"]),
-    ("caddy", "lb_policy", &["round_robin", "least_conn", "random", "random_choose"]),
+    (
+        "caddy",
+        "lb_policy",
+        &["round_robin", "least_conn", "random", "random_choose"],
+    ),
 ];
 
 /// Returns every reason to keep a setting of `fleet`.
 pub fn reliances(fleet: &Fleet) -> Vec<Reliance> {
-    let rules = [selection_order, passive_checks, dormant_checks, non_idempotent_retries];
+    let rules = [
+        selection_order,
+        passive_checks,
+        dormant_checks,
+        non_idempotent_retries,
+    ];
     rules.into_iter().filter_map(|rule| rule(fleet)).collect()
 }
 
 /// The last directive with this name, which is the one that counts, and its arguments.
 fn last<'d>(directives: &'d [Directive], name: &str) -> Option<(usize, &'d str)> {
-    directives.iter().rev().find_map(|Directive { line, text }| Some((*line, rest(text, name)?)))
+    directives
+        .iter()
+        .rev()
+        .find_map(|Directive { line, text }| Some((*line, rest(text, name)?)))
 }
 
 fn selection_order(fleet: &Fleet) -> Option<Reliance> {
     let (_, name, algorithms) = INTERCHANGEABLE.iter().find(|row| row.0 == fleet.system)?;
     let (line, algorithm) = last(&fleet.directives, name)?;
-    algorithms.iter().all(|known| rest(algorithm, known).is_none()).then_some(Reliance {
-        line,
-        settings: &[KeptSetting::Policy],
-        reason: "this algorithm may provide affinity or a failover order, so no other one is \
+    algorithms
+        .iter()
+        .all(|known| rest(algorithm, known).is_none())
+        .then_some(Reliance {
+            line,
+            settings: &[KeptSetting::Policy],
+            reason: "this algorithm may provide affinity or a failover order, so no other one is \
                  recommended",
-    })
+        })
 }
 
 /// HAProxy's `observe` counts error responses against a server, whatever `on-error` says.
@@ -70,8 +93,11 @@ fn dormant_checks(fleet: &Fleet) -> Option<Reliance> {
     let mut servers = fleet.servers.iter();
     let unchecked = servers.find(|server| last(&server.directives, "server check").is_none())?;
     let tracked = last(&unchecked.directives, "server track").map(|(line, _)| line);
-    let line =
-        tracked.or(fleet.directives.iter().find(is_check_option).map(|option| option.line))?;
+    let line = tracked.or(fleet
+        .directives
+        .iter()
+        .find(is_check_option)
+        .map(|option| option.line))?;
     Some(Reliance {
         line,
         settings: &[KeptSetting::HealthChecks],

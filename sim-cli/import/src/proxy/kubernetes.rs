@@ -7,8 +7,11 @@ use super::{Directive, Fleet, NotHttp, Server, ingress, rest};
 use crate::usable_name;
 
 /// What files say of a mesh, which then balances in place of a Service.
-const MESHES: [(&str, &str); 3] =
-    [("istio.io/", "istio"), ("istio-injection", "istio"), ("linkerd.io/inject", "linkerd")];
+const MESHES: [(&str, &str); 3] = [
+    ("istio.io/", "istio"),
+    ("istio-injection", "istio"),
+    ("linkerd.io/inject", "linkerd"),
+];
 /// How long a new pod takes until its first probe [s]. No file says it.
 const START_S: u32 = 10;
 /// The same from the decision of an autoscaler on, as `servers.N.autoscale.start` has it [s].
@@ -31,14 +34,19 @@ pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
         let fleets = yaml::read(text, |documents| of_manifests(documents, system))?;
         let help =
             "there is no Deployment in it: get it too, from its namespace: kubectl get -n shop";
-        if fleets.is_empty() { Err(help.to_owned()) } else { Ok(fleets) }
+        if fleets.is_empty() {
+            Err(help.to_owned())
+        } else {
+            Ok(fleets)
+        }
     })
 }
 
 fn of_manifests(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     // `kubectl get` puts all objects into a List.
-    let objects =
-        documents.iter().flat_map(|document| document.with(&["spec", "endpoints", "data"]));
+    let objects = documents
+        .iter()
+        .flat_map(|document| document.with(&["spec", "endpoints", "data"]));
     let (workloads, others): (Vec<Node<'_>>, Vec<Node<'_>>) =
         objects.partition(|node| node.get("spec.template").is_some());
     let objects: Vec<Object<'_>> = others.iter().map(|node| (*node, told(*node))).collect();
@@ -62,11 +70,17 @@ fn of_manifests(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     for (node, _) in lost {
         let text = format!("{}:{}", node.text_of("kind"), node.text_of("metadata.name"));
         for fleet in &mut fleets {
-            fleet.beside.push(Directive { line: node.line(), text: text.clone() });
+            fleet.beside.push(Directive {
+                line: node.line(),
+                text: text.clone(),
+            });
         }
     }
     ingress::put_controller_in_front(&mut fleets);
-    for route in others.iter().flat_map(|node| node.with(&["route", "backend_refs"])) {
+    for route in others
+        .iter()
+        .flat_map(|node| node.with(&["route", "backend_refs"]))
+    {
         divide(route, &mut fleets, &workloads, &objects);
     }
     fleets
@@ -78,12 +92,17 @@ pub(super) fn told(object: Node<'_>) -> Vec<Directive> {
         .entries("metadata.annotations")
         .chain(object.entries("spec.template.metadata.annotations"));
     let notes = notes.flat_map(|(key, value)| value.told(&format!("{key:.100}")));
-    let kind =
-        if object.get("spec.template").is_some() { "workload" } else { object.text_of("kind") };
+    let kind = if object.get("spec.template").is_some() {
+        "workload"
+    } else {
+        object.text_of("kind")
+    };
     // So an object that lbsim does not know is named once.
     let tables = object.get("spec").into_iter().flat_map(|spec| {
-        [(object, ""), (spec, ".spec")]
-            .map(|(node, key)| Directive { line: node.line(), text: format!("{kind:.100}{key} ") })
+        [(object, ""), (spec, ".spec")].map(|(node, key)| Directive {
+            line: node.line(),
+            text: format!("{kind:.100}{key} "),
+        })
     });
     let notes = notes.chain(tables);
     let spec = object.entries("spec").filter(|(key, _)| *key != "template");
@@ -94,12 +113,17 @@ pub(super) fn told(object: Node<'_>) -> Vec<Directive> {
 
 /// The numbers that some directives say.
 fn numbers(directives: &[Directive], words: &str) -> impl Iterator<Item = u32> {
-    directives.iter().filter_map(move |one| rest(&one.text, words)?.parse().ok())
+    directives
+        .iter()
+        .filter_map(move |one| rest(&one.text, words)?.parse().ok())
 }
 
 /// Whether the pods of a workload have these labels.
 fn has(workload: Node<'_>, labels: Option<Node<'_>>) -> bool {
-    let mut labels = labels.into_iter().flat_map(|labels| labels.entries("")).peekable();
+    let mut labels = labels
+        .into_iter()
+        .flat_map(|labels| labels.entries(""))
+        .peekable();
     let is_there = |(key, value): (&str, Node<'_>)| {
         let mut own = workload.entries("spec.template.metadata.labels");
         own.any(|(own, label)| own == key && label.text() == value.text())
@@ -108,19 +132,35 @@ fn has(workload: Node<'_>, labels: Option<Node<'_>>) -> bool {
 }
 
 fn selects(object: Node<'_>, workload: Node<'_>) -> bool {
-    has(workload, object.get("spec.selector.match_labels").or(object.get("spec.selector")))
+    has(
+        workload,
+        object
+            .get("spec.selector.match_labels")
+            .or(object.get("spec.selector")),
+    )
 }
 
 /// What other objects call a workload: its name, and those of its Services.
 fn names<'n>(workload: Node<'n>, others: &[Object<'n>]) -> Vec<&'n str> {
-    let services = others.iter().map(|(node, _)| *node).filter(|node| selects(*node, workload));
-    services.chain([workload]).map(|node| node.text_of("metadata.name")).collect()
+    let services = others
+        .iter()
+        .map(|(node, _)| *node)
+        .filter(|node| selects(*node, workload));
+    services
+        .chain([workload])
+        .map(|node| node.text_of("metadata.name"))
+        .collect()
 }
 
 /// Makes one fleet of the workloads among which a route divides requests, such as a version and its canary: each is a zone.
 fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], others: &[Object<'_>]) {
     let part = |to: Node<'_>| {
-        let host = to.get("destination.host").or(to.get("name"))?.text().split('.').next()?;
+        let host = to
+            .get("destination.host")
+            .or(to.get("name"))?
+            .text()
+            .split('.')
+            .next()?;
         let version = to.text_of("destination.subset");
         let is_meant = |workload: &&Node<'_>| {
             let mut labels = workload.entries("spec.template.metadata.labels");
@@ -128,23 +168,55 @@ fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], othe
                 && (version.is_empty() || labels.any(|(_, label)| label.text() == version))
         };
         let workload = workloads.iter().find(is_meant)?;
-        let number = fleets.iter().position(|fleet| fleet.line == workload.line())?;
-        let weight = to.text_of("weight").parse().ok().filter(|weight: &u32| *weight > 0)?;
+        let number = fleets
+            .iter()
+            .position(|fleet| fleet.line == workload.line())?;
+        let weight = to
+            .text_of("weight")
+            .parse()
+            .ok()
+            .filter(|weight: &u32| *weight > 0)?;
         let count = workload.text_of("spec.replicas").parse().unwrap_or(1);
         let zone = fleets[number].name.replace('.', "-");
-        Some((number, (weight, Server { zone, count, ..Server::default() })))
+        Some((
+            number,
+            (
+                weight,
+                Server {
+                    zone,
+                    count,
+                    ..Server::default()
+                },
+            ),
+        ))
     };
     let to = route.items("route").chain(route.items("backend_refs"));
     let parts: BTreeMap<usize, (u32, Server)> = to.filter_map(part).collect();
     if parts.len() < 2 {
         return;
     }
-    let mut fleet = parts.keys().rev().map(|number| fleets.remove(*number)).last().expect("two");
-    fleet.name = parts.values().map(|(_, one)| &*one.zone).collect::<Vec<_>>().join("+");
-    let weights = parts.values().map(|(weight, one)| format!("{} = {weight}", one.zone));
+    let mut fleet = parts
+        .keys()
+        .rev()
+        .map(|number| fleets.remove(*number))
+        .last()
+        .expect("two");
+    fleet.name = parts
+        .values()
+        .map(|(_, one)| &*one.zone)
+        .collect::<Vec<_>>()
+        .join("+");
+    let weights = parts
+        .values()
+        .map(|(weight, one)| format!("{} = {weight}", one.zone));
     let text = format!("weight {{ {} }}", weights.collect::<Vec<_>>().join(", "));
-    fleet.directives.retain(|one| !one.text.contains(".weight "));
-    fleet.directives.push(Directive { line: route.line(), text });
+    fleet
+        .directives
+        .retain(|one| !one.text.contains(".weight "));
+    fleet.directives.push(Directive {
+        line: route.line(),
+        text,
+    });
     fleet.servers = parts.into_values().map(|(_, server)| server).collect();
     fleets.insert(0, fleet);
 }
@@ -153,12 +225,14 @@ fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], othe
 fn concerns((object, told): &Object<'_>, workload: Node<'_>, names: &[&str]) -> bool {
     let [own, other] = [*object, workload].map(|node| node.text_of("metadata.namespace"));
     let labels = object.entries("metadata.labels");
-    let service =
-        labels.filter(|(key, _)| key.ends_with("/service-name")).map(|(_, name)| name.text());
+    let service = labels
+        .filter(|(key, _)| key.ends_with("/service-name"))
+        .map(|(_, name)| name.text());
     let spec = told.iter().filter(|one| one.text.contains(".spec."));
     // `web.shop.svc.cluster.local`
-    let mut hosts =
-        spec.filter_map(|one| one.text.rsplit(' ').next()?.split('.').next()).chain(service);
+    let mut hosts = spec
+        .filter_map(|one| one.text.rsplit(' ').next()?.split('.').next())
+        .chain(service);
     let is_meant = match object.get("spec.scale_target_ref.name") {
         Some(target) => target.text() == workload.text_of("metadata.name"),
         None if object.get("spec.selector").is_some() => selects(*object, workload),
@@ -172,25 +246,40 @@ fn concerns((object, told): &Object<'_>, workload: Node<'_>, names: &[&str]) -> 
 fn of_pod(workload: Node<'_>) -> (Option<Node<'_>>, [Vec<Directive>; 2]) {
     let containers = || workload.items("spec.template.spec.containers");
     let with = |key| containers().find(|one| one.get(key).is_some());
-    let main =
-        with("readiness_probe.http_get").or_else(|| with("ports")).or_else(|| containers().next());
-    let pod = workload.entries("spec.template.spec").filter(|(key, _)| *key != "containers");
+    let main = with("readiness_probe.http_get")
+        .or_else(|| with("ports"))
+        .or_else(|| containers().next());
+    let pod = workload
+        .entries("spec.template.spec")
+        .filter(|(key, _)| *key != "containers");
     let pod = pod.flat_map(|(key, value)| value.told(&format!("pod.{key:.100}")));
-    let own = pod.chain(main.into_iter().flat_map(|main| main.told("pod.containers")));
+    let own = pod.chain(
+        main.into_iter()
+            .flat_map(|main| main.told("pod.containers")),
+    );
     let others = containers().filter(|one| main.is_some_and(|main| !main.is(*one)));
     let text = |one: Node<'_>| format!("container:{}", one.text_of("name"));
     (
         main,
         [
             own.collect(),
-            others.map(|one| Directive { line: one.line(), text: text(one) }).collect(),
+            others
+                .map(|one| Directive {
+                    line: one.line(),
+                    text: text(one),
+                })
+                .collect(),
         ],
     )
 }
 
 fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fleet {
     let names = names(workload, others);
-    let objects = || others.iter().filter(|object| concerns(object, workload, &names));
+    let objects = || {
+        others
+            .iter()
+            .filter(|object| concerns(object, workload, &names))
+    };
     let (main, [pod, beside]) = of_pod(workload);
     let of_objects = objects().flat_map(|(_, told)| told.clone());
     let mut directives: Vec<Directive> = of_objects.chain(told(workload)).chain(pod).collect();
@@ -200,7 +289,14 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
     let most = limit("max_replicas").unwrap_or(u32::MAX).max(1);
     let least = limit("min_replicas").unwrap_or(1).clamp(1, most);
     let stated: u32 = workload.text_of("spec.replicas").parse().unwrap_or(1);
-    let count = stated.clamp(if limit("max_replicas").is_some() { least } else { 0 }, most);
+    let count = stated.clamp(
+        if limit("max_replicas").is_some() {
+            least
+        } else {
+            0
+        },
+        most,
+    );
     let mut zones = BTreeMap::<&str, u32>::new();
     let slices = objects().filter(|(node, _)| node.text_of("address_type") != "IPv6");
     let mut machines = BTreeMap::<&str, u32>::new();
@@ -223,26 +319,50 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
         .min(DELAY_S_MAX);
     machines.remove("");
     let on_node = machines.into_values().max();
-    directives.extend(rollout(workload, [zones.values().sum(), delay_s], on_node, &directives));
+    directives.extend(rollout(
+        workload,
+        [zones.values().sum(), delay_s],
+        on_node,
+        &directives,
+    ));
     read_hooks(&mut directives, workload.line());
     for (node, _) in objects().filter(|(node, _)| node.text_of("kind") == "HorizontalPodAutoscaler")
     {
         read_autoscaler(*node, main, delay_s, &mut directives);
     }
-    let probe = directives.iter().find(|one| rest(&one.text, LIVENESS).is_some());
+    let probe = directives
+        .iter()
+        .find(|one| rest(&one.text, LIVENESS).is_some());
     if let Some(line) = probe.filter(|_| delay_s > 0).map(|probe| probe.line) {
-        directives
-            .push(Directive { line, text: format!("a restart takes {}s", START_S + delay_s) });
+        directives.push(Directive {
+            line,
+            text: format!("a restart takes {}s", START_S + delay_s),
+        });
     }
-    let server =
-        |(zone, count): (&str, u32)| Server { zone: zone.to_owned(), count, ..Server::default() };
+    let server = |(zone, count): (&str, u32)| Server {
+        zone: zone.to_owned(),
+        count,
+        ..Server::default()
+    };
     let servers = zones.into_iter().map(server).collect();
     let [kind, name] = ["kind", "metadata.name"].map(|key| workload.text_of(key).to_owned());
     let line = workload.line();
-    let is_http = speaks_http(workload, &objects().map(|(node, _)| *node).collect::<Vec<_>>());
+    let is_http = speaks_http(
+        workload,
+        &objects().map(|(node, _)| *node).collect::<Vec<_>>(),
+    );
     let not_http = (!is_http).then_some(NotHttp::NoEvidence);
-    let mut fleet =
-        Fleet { system, kind, name, line, directives, beside, servers, not_http, front: None };
+    let mut fleet = Fleet {
+        system,
+        kind,
+        name,
+        line,
+        directives,
+        beside,
+        servers,
+        not_http,
+        front: None,
+    };
     if system == "kubernetes" {
         let all: Vec<Node<'_>> = others.iter().map(|(node, _)| *node).collect();
         objects().any(|(node, _)| fleet.put_behind_ingress(*node, &all));
@@ -253,7 +373,10 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
 /// Whether a port of a container or a Service declares HTTP: by `appProtocol`, or by a name such
 /// as `http-web`. Source: istio.io, "Protocol Selection".
 fn is_http_port(port: Node<'_>) -> bool {
-    let declared = port.get("app_protocol").or(port.get("name")).map_or("", Node::text);
+    let declared = port
+        .get("app_protocol")
+        .or(port.get("name"))
+        .map_or("", Node::text);
     matches!(declared.split('-').next(), Some("http" | "http2" | "https"))
 }
 
@@ -296,32 +419,52 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
         directives.push(Directive { line, text });
     }
     let is_probe = |one: &Directive| rest(&one.text, LIVENESS).is_some();
-    let asks =
-        |one: &Directive| ["http", "grpc", "curl", "wget"].iter().any(|way| one.text.contains(way));
+    let asks = |one: &Directive| {
+        ["http", "grpc", "curl", "wget"]
+            .iter()
+            .any(|way| one.text.contains(way))
+    };
     let is_port = |one: &&Directive| rest(&one.text, &format!("{LIVENESS}.tcp_socket")).is_some();
     let probe: Vec<&Directive> = directives.iter().filter(|one| is_probe(one)).collect();
     if let Some(line) = probe.first().map(|one| one.line)
         && (probe.iter().any(is_port) || !probe.into_iter().any(asks))
     {
         directives.retain(|one| !is_probe(one));
-        directives.push(Directive { line, text: "livenessProbe without a request".to_owned() });
+        directives.push(Directive {
+            line,
+            text: "livenessProbe without a request".to_owned(),
+        });
     }
 }
 
 /// How long a hook sleeps before it tells the program to stop, or waits for something; `None`: not at all, or nobody knows.
 fn slept_s(hook: &[&Directive]) -> Option<u32> {
-    const ENDS: [&str; 8] = ["kill", "pkill", "killall", "quit", "stop", "while", "until", "for"];
-    let words = hook.iter().filter_map(|one| one.text.split_once(' ')).flat_map(|(key, value)| {
-        let action = key.ends_with("sleep.seconds").then_some("sleep");
-        action.into_iter().chain(value.split([' ', '\n', ';', '&', '"', '\'']))
-    });
-    let words = words.filter(|word| !word.is_empty()).filter_map(|word| word.rsplit('/').next());
+    const ENDS: [&str; 8] = [
+        "kill", "pkill", "killall", "quit", "stop", "while", "until", "for",
+    ];
+    let words = hook
+        .iter()
+        .filter_map(|one| one.text.split_once(' '))
+        .flat_map(|(key, value)| {
+            let action = key.ends_with("sleep.seconds").then_some("sleep");
+            action
+                .into_iter()
+                .chain(value.split([' ', '\n', ';', '&', '"', '\'']))
+        });
+    let words = words
+        .filter(|word| !word.is_empty())
+        .filter_map(|word| word.rsplit('/').next());
     let words: Vec<&str> = words.take_while(|word| !ENDS.contains(word)).collect();
     let seconds = |time: &str| {
-        let (number, unit_s) = time.strip_suffix('m').map_or((time, 1.0), |number| (number, 60.0));
+        let (number, unit_s) = time
+            .strip_suffix('m')
+            .map_or((time, 1.0), |number| (number, 60.0));
         Some(unit_s * number.trim_end_matches('s').parse::<f64>().ok()?)
     };
-    let sleeps = words.windows(2).filter(|pair| pair[0] == "sleep").map(|pair| seconds(pair[1]));
+    let sleeps = words
+        .windows(2)
+        .filter(|pair| pair[0] == "sleep")
+        .map(|pair| seconds(pair[1]));
     Some(sleeps.reduce(|sum, more| Some(sum? + more?))??.round() as u32)
 }
 
@@ -333,36 +476,62 @@ fn read_autoscaler(
     delay_s: u32,
     directives: &mut Vec<Directive>,
 ) {
-    let mut say =
-        |node: Node<'_>, text: String| directives.push(Directive { line: node.line(), text });
+    let mut say = |node: Node<'_>, text: String| {
+        directives.push(Directive {
+            line: node.line(),
+            text,
+        })
+    };
     let cores = |key: &str| {
         let text = container?.text_of(key);
-        let (number, parts) = text.strip_suffix('m').map_or((text, 1.0), |number| (number, 1e3));
-        number.parse().ok().map(|number: f64| number / parts).filter(|cores| *cores > 0.0)
+        let (number, parts) = text
+            .strip_suffix('m')
+            .map_or((text, 1.0), |number| (number, 1e3));
+        number
+            .parse()
+            .ok()
+            .map(|number: f64| number / parts)
+            .filter(|cores| *cores > 0.0)
     };
     let limit = cores("resources.limits.cpu");
     let requested = limit.map(|limit| cores("resources.requests.cpu").unwrap_or(limit) / limit);
-    let mut targets: Vec<Node<'_>> =
-        hpa.get("spec.target_cpu_utilization_percentage").into_iter().collect();
+    let mut targets: Vec<Node<'_>> = hpa
+        .get("spec.target_cpu_utilization_percentage")
+        .into_iter()
+        .collect();
     for metric in hpa.items("spec.metrics") {
         let resource = metric.get("resource").or(metric.get("container_resource"));
         let cpu = resource.filter(|resource| resource.text_of("name") == "cpu");
         match cpu.and_then(|cpu| {
-            cpu.get("target.average_utilization").or(cpu.get("target_average_utilization"))
+            cpu.get("target.average_utilization")
+                .or(cpu.get("target_average_utilization"))
         }) {
             Some(target) => targets.push(target),
-            None => say(metric, "a metric other than the utilization of CPU".to_owned()),
+            None => say(
+                metric,
+                "a metric other than the utilization of CPU".to_owned(),
+            ),
         }
     }
     for target in targets {
-        let Ok(percent) = target.text().parse::<f64>() else { continue };
-        let share = (percent * requested.unwrap_or(1.0)).round().clamp(1.0, 100.0);
-        let of =
-            if requested.is_some() { "as a share of the CPU limit" } else { "without a CPU limit" };
+        let Ok(percent) = target.text().parse::<f64>() else {
+            continue;
+        };
+        let share = (percent * requested.unwrap_or(1.0))
+            .round()
+            .clamp(1.0, 100.0);
+        let of = if requested.is_some() {
+            "as a share of the CPU limit"
+        } else {
+            "without a CPU limit"
+        };
         say(target, format!("averageUtilization {of} {share}"));
     }
     let grows = hpa.text_of("spec.behavior.scale_up.select_policy") != "Disabled";
-    for policy in hpa.items("spec.behavior.scale_up.policies").filter(|_| grows) {
+    for policy in hpa
+        .items("spec.behavior.scale_up.policies")
+        .filter(|_| grows)
+    {
         say(
             policy,
             format!(
@@ -371,24 +540,38 @@ fn read_autoscaler(
                 policy.text_of("value")
             ),
         );
-        say(policy, format!("scaleUp.every {}", policy.text_of("period_seconds")));
+        say(
+            policy,
+            format!("scaleUp.every {}", policy.text_of("period_seconds")),
+        );
     }
     if delay_s > 0 && hpa.get("spec.max_replicas").is_some() {
-        say(hpa, format!("a new replica serves after {}s", SCALE_S + delay_s));
+        say(
+            hpa,
+            format!("a new replica serves after {}s", SCALE_S + delay_s),
+        );
     }
 }
 
 /// So many of all pods: `3` or `25%`.
 fn part_of(count: u32, text: &str, round: fn(f64) -> f64) -> Option<u32> {
-    let share = text.strip_suffix('%').and_then(|share| share.parse::<f64>().ok());
-    share.map(|share| round(share * f64::from(count) / 100.0) as u32).or(text.parse().ok())
+    let share = text
+        .strip_suffix('%')
+        .and_then(|share| share.parse::<f64>().ok());
+    share
+        .map(|share| round(share * f64::from(count) / 100.0) as u32)
+        .or(text.parse().ok())
 }
 
 /// How many pods a PodDisruptionBudget lets go at once, and its line.
 fn budget(count: u32, directives: &[Directive]) -> Option<(u32, usize)> {
     directives.iter().find_map(|Directive { line, text }| {
         let pods = |key: &str| {
-            part_of(count, rest(text, &format!("PodDisruptionBudget.spec.{key}"))?, f64::ceil)
+            part_of(
+                count,
+                rest(text, &format!("PodDisruptionBudget.spec.{key}"))?,
+                f64::ceil,
+            )
         };
         let left = || pods("min_available").map(|least| count.saturating_sub(least));
         Some((pods("max_unavailable").or_else(left)?, *line))
@@ -403,22 +586,39 @@ fn rollout(
     on_node: Option<u32>,
     directives: &[Directive],
 ) -> Vec<Directive> {
-    let strategy = workload.get("spec.strategy").or(workload.get("spec.update_strategy"));
+    let strategy = workload
+        .get("spec.strategy")
+        .or(workload.get("spec.update_strategy"));
     let rules = strategy.map(|strategy| strategy.with(&["max_surge", "max_unavailable"]));
-    let usual = if workload.text_of("kind") == "StatefulSet" { "0" } else { "25%" };
+    let usual = if workload.text_of("kind") == "StatefulSet" {
+        "0"
+    } else {
+        "25%"
+    };
     let part = |key: &str, round: fn(f64) -> f64| {
-        let text = rules.iter().flatten().map(|rules| rules.text_of(key)).next().unwrap_or("");
+        let text = rules
+            .iter()
+            .flatten()
+            .map(|rules| rules.text_of(key))
+            .next()
+            .unwrap_or("");
         part_of(count, if text.is_empty() { usual } else { text }, round).unwrap_or(0)
     };
-    let (surge, missing) = match (part("max_surge", f64::ceil), part("max_unavailable", f64::floor))
-    {
+    let (surge, missing) = match (
+        part("max_surge", f64::ceil),
+        part("max_unavailable", f64::floor),
+    ) {
         _ if strategy.is_some_and(|strategy| strategy.text_of("type") == "Recreate") => (0, count),
         (0, 0) => (0, 1),
         parts => parts,
     };
     let ready_s = START_S
         + delay_s
-        + workload.text_of("spec.min_ready_seconds").parse().unwrap_or(0).min(DELAY_S_MAX);
+        + workload
+            .text_of("spec.min_ready_seconds")
+            .parse()
+            .unwrap_or(0)
+            .min(DELAY_S_MAX);
     let every_s = f64::from(ready_s) / f64::from(surge + missing).max(1.0);
     let lasts_s = (every_s * f64::from(count + 1)) as u32 + ready_s;
     let budget = budget(count, directives);
@@ -439,13 +639,23 @@ fn rollout(
         usable_name(workload.text_of("metadata.name")),
         lasts_s.min(ROLLOUT_S_MAX),
         (every_s * 1e3) as u32 + 1,
-        if surge > 0 { format!(", surge = {surge}") } else { String::new() },
+        if surge > 0 {
+            format!(", surge = {surge}")
+        } else {
+            String::new()
+        },
         drain.unwrap_or_default(),
     );
     let blocks = budget.filter(|(at_once, _)| *at_once == 0);
-    let blocks = blocks.map(|(_, line)| Directive { line, text: "no_disruption".to_owned() });
+    let blocks = blocks.map(|(_, line)| Directive {
+        line,
+        text: "no_disruption".to_owned(),
+    });
     blocks
         .into_iter()
-        .chain([Directive { line: strategy.unwrap_or(workload).line(), text }])
+        .chain([Directive {
+            line: strategy.unwrap_or(workload).line(),
+            text,
+        }])
         .collect()
 }

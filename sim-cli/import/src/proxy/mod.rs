@@ -2,20 +2,20 @@
 //!
 //! A reader for each syntax finds fleets and their directives. `directives.txt` says what each directive means.
 
-mod statements; // the syntax of HAProxy and NGINX
-pub mod yaml; // and of the others, with JSON
-mod haproxy;
-mod nginx;
-mod envoy;
-mod kubernetes;
-pub mod traefik;
-mod directives; // what they mean
-mod keep; // what a recommendation must not change
-mod notes; // what people are told of them
-mod fleet; // a fleet as a scenario
 mod chain; // proxies in front of it
+mod directives; // what they mean
+pub mod edit;
+mod envoy;
+mod fleet; // a fleet as a scenario
+mod haproxy;
 mod ingress; // of Kubernetes
-pub mod edit; // advice as lines of the file
+mod keep; // what a recommendation must not change
+mod kubernetes;
+mod nginx;
+mod notes; // what people are told of them
+mod statements; // the syntax of HAProxy and NGINX
+pub mod traefik;
+pub mod yaml; // and of the others, with JSON // advice as lines of the file
 
 pub use chain::Configuration;
 pub use fleet::{chosen, guessed, imported, in_front};
@@ -94,8 +94,13 @@ impl NotHttp {
 type Reader = fn(&str) -> Option<Result<Vec<Fleet>, String>>;
 
 /// Manifests of Kubernetes may hold files of the others.
-const READERS: [Reader; 5] =
-    [haproxy::fleets, kubernetes::fleets, nginx::fleets, envoy::fleets, traefik::fleets];
+const READERS: [Reader; 5] = [
+    haproxy::fleets,
+    kubernetes::fleets,
+    nginx::fleets,
+    envoy::fleets,
+    traefik::fleets,
+];
 
 /// Reads the fleets of a configuration; `None` if the text is none that is known. An error names the line and what helps.
 pub fn read(text: &str) -> Option<Result<Vec<Fleet>, String>> {
@@ -127,7 +132,9 @@ pub fn rest<'t>(text: &'t str, words: &str) -> Option<&'t str> {
         if word == '*' {
             return Some("");
         }
-        let is_same = left.find(counts).is_some_and(|c| c.eq_ignore_ascii_case(&word));
+        let is_same = left
+            .find(counts)
+            .is_some_and(|c| c.eq_ignore_ascii_case(&word));
         if !is_same {
             return None;
         }

@@ -21,7 +21,8 @@ struct Block {
 
 pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
     let has = |word: &str| {
-        text.split(['\n', '{', ';']).any(|statement| statement.trim_start().starts_with(word))
+        text.split(['\n', '{', ';'])
+            .any(|statement| statement.trim_start().starts_with(word))
     };
     let read = |text: &str| blocks(statements(&without_lua(text), &[';', '{', '}'])?);
     if has("reverse_proxy ") {
@@ -86,14 +87,22 @@ fn lua_end(text: &str) -> Option<usize> {
 /// The servers of each `reverse_proxy` are words of its own, or of `to` within it.
 fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
     let proxies = file.iter().flat_map(|block| {
-        if block.words.first().is_none_or(|word| word != "reverse_proxy") {
+        if block
+            .words
+            .first()
+            .is_none_or(|word| word != "reverse_proxy")
+        {
             return reverse_proxies(&block.inner);
         }
         let to = block.inner.iter().filter(|inner| inner.words[0] == "to");
         let names = to.chain([block]).flat_map(|block| &block.words[1..]);
         // Others say which requests it is for.
         let names = names.filter(|name| !name.starts_with(['/', '*', '@']));
-        let server = |name: &String| Server { name: name.clone(), count: 1, ..Server::default() };
+        let server = |name: &String| Server {
+            name: name.clone(),
+            count: 1,
+            ..Server::default()
+        };
         let is_other_transport = |inner: &Block| match &inner.words[..] {
             [name, transport, ..] => name == "transport" && transport != "http",
             _ => false,
@@ -115,10 +124,13 @@ fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
 
 /// A statement of Caddy, and those in its braces: `transport dial_timeout 3s`.
 fn with_inner(block: &Block) -> Vec<Directive> {
-    let inner = block.inner.iter().map(|Block { line, words, .. }| Directive {
-        line: *line,
-        text: format!("{} {}", block.words[0], words.join(" ")),
-    });
+    let inner = block
+        .inner
+        .iter()
+        .map(|Block { line, words, .. }| Directive {
+            line: *line,
+            text: format!("{} {}", block.words[0], words.join(" ")),
+        });
     directives(block).into_iter().chain(inner).collect()
 }
 
@@ -126,13 +138,22 @@ fn blocks(statements: Vec<Statement>) -> Result<Vec<Block>, String> {
     let mut open = vec![Block::default()];
     for Statement { line, words, end } in statements {
         if end == '}' && !words.is_empty() {
-            return Err(format!("line {line}: `{}` does not end: write a `;`", words.join(" ")));
+            return Err(format!(
+                "line {line}: `{}` does not end: write a `;`",
+                words.join(" ")
+            ));
         }
         if end != '}' {
-            open.push(Block { line, words, inner: Vec::new() });
+            open.push(Block {
+                line,
+                words,
+                inner: Vec::new(),
+            });
         }
         if open.len() > DEPTH_MAX {
-            return Err(format!("line {line}: more than {DEPTH_MAX} blocks within each other"));
+            return Err(format!(
+                "line {line}: more than {DEPTH_MAX} blocks within each other"
+            ));
         }
         if end != '{' {
             let closed = open.pop().unwrap_or_default();
@@ -142,17 +163,25 @@ fn blocks(statements: Vec<Statement>) -> Result<Vec<Block>, String> {
             outer.inner.push(closed);
         }
     }
-    let Some(Block { line, words, inner }) = open.pop() else { return Ok(Vec::new()) };
+    let Some(Block { line, words, inner }) = open.pop() else {
+        return Ok(Vec::new());
+    };
     if open.is_empty() {
         return Ok(inner);
     }
-    Err(format!("line {line}: `{} {{` never ends: add a `}}`", words.join(" ")))
+    Err(format!(
+        "line {line}: `{} {{` never ends: add a `}}`",
+        words.join(" ")
+    ))
 }
 
 fn upstreams(file: &[Block]) -> Vec<Fleet> {
     let is_around = |block: &&Block| matches!(&*block.words[0], "http" | "stream");
     let inside = file.iter().filter(is_around).flat_map(|block| &block.inner);
-    let upstreams = file.iter().chain(inside).filter(|block| block.words[0] == "upstream");
+    let upstreams = file
+        .iter()
+        .chain(inside)
+        .filter(|block| block.words[0] == "upstream");
     let mut fleets: Vec<Fleet> = upstreams.map(|upstream| fleet(file, upstream)).collect();
     let mut others = Vec::new();
     names(file, &mut others);
@@ -163,7 +192,10 @@ fn upstreams(file: &[Block]) -> Vec<Fleet> {
                 words: vec![word.to_owned(), name.to_owned()],
                 inner,
             };
-            fleets.push(fleet(file, &block("upstream", vec![block("server", Vec::new())])));
+            fleets.push(fleet(
+                file,
+                &block("upstream", vec![block("server", Vec::new())]),
+            ));
         }
     }
     fleets
@@ -182,7 +214,9 @@ fn target(statement: &Block) -> Option<&str> {
 fn names<'b>(blocks: &'b [Block], found: &mut Vec<(usize, &'b str)>) {
     for block in blocks {
         found.extend(
-            target(block).filter(|name| !name.contains('$')).map(|name| (block.line, name)),
+            target(block)
+                .filter(|name| !name.contains('$'))
+                .map(|name| (block.line, name)),
         );
         names(&block.inner, found);
     }
@@ -190,8 +224,10 @@ fn names<'b>(blocks: &'b [Block], found: &mut Vec<(usize, &'b str)>) {
 
 fn fleet(file: &[Block], upstream: &Block) -> Fleet {
     let name = upstream.words.get(1).cloned().unwrap_or_default();
-    let (servers, rules): (Vec<_>, Vec<_>) =
-        upstream.inner.iter().partition(|statement| statement.words[0] == "server");
+    let (servers, rules): (Vec<_>, Vec<_>) = upstream
+        .inner
+        .iter()
+        .partition(|statement| statement.words[0] == "server");
     let mut all = passing(file, &name);
     // That for all other paths gets most requests.
     all.sort_by_key(|(is_root, _)| !is_root);
@@ -199,7 +235,11 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
     let around = all.next().unwrap_or_default();
     let is_http = is_http(file, &name);
     let is_other = |other: &&Block| !around.iter().any(|own| own.words == other.words);
-    let beside = all.flatten().filter(is_other).flat_map(directives).collect();
+    let beside = all
+        .flatten()
+        .filter(is_other)
+        .flat_map(directives)
+        .collect();
     let valid: BTreeMap<&str, &Block> = around
         .into_iter()
         .chain(rules)
@@ -217,7 +257,11 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
         kind: "upstream".to_owned(),
         name,
         line: upstream.line,
-        directives: valid.into_values().flat_map(directives).chain(limit).collect(),
+        directives: valid
+            .into_values()
+            .flat_map(directives)
+            .chain(limit)
+            .collect(),
         beside,
         servers: servers.into_iter().map(server).collect(),
         not_http: (!is_http).then_some(NotHttp::OtherProtocol),
@@ -234,7 +278,10 @@ fn is_http(blocks: &[Block], upstream: &str) -> bool {
             name == "proxy_pass" && url.contains("://")
         }
         [name] if name == "stream" => {
-            !block.inner.iter().any(|inner| inner.words == ["upstream", upstream])
+            !block
+                .inner
+                .iter()
+                .any(|inner| inner.words == ["upstream", upstream])
                 && is_http(&block.inner, upstream)
         }
         _ => is_http(&block.inner, upstream),
@@ -244,31 +291,44 @@ fn is_http(blocks: &[Block], upstream: &str) -> bool {
 /// `worker_connections` is for each worker: it counts where each of them is a load balancer.
 fn connections(file: &[Block], has_zone: bool) -> Option<Directive> {
     let events = file.iter().filter(|block| block.words[0] == "events");
-    let limit =
-        events.flat_map(|events| &events.inner).find(|own| own.words[0] == "worker_connections")?;
+    let limit = events
+        .flat_map(|events| &events.inner)
+        .find(|own| own.words[0] == "worker_connections")?;
     let workers = file.iter().find(|own| own.words[0] == "worker_processes");
-    let workers = workers.and_then(|own| own.words.get(1)).map_or("1", String::as_str);
+    let workers = workers
+        .and_then(|own| own.words.get(1))
+        .map_or("1", String::as_str);
     let is_each = workers == "1" || workers != "auto" && !has_zone;
     let text = if is_each {
         limit.words.join(" ")
     } else {
         "worker_connections of all workers".to_owned()
     };
-    Some(Directive { line: limit.line, text })
+    Some(Directive {
+        line: limit.line,
+        text,
+    })
 }
 
 /// For each `proxy_pass` to an upstream: whether it is in `location /`, and the statements beside it, after those of the blocks
 /// around it.
 fn passing<'b>(blocks: &'b [Block], upstream: &str) -> Vec<(bool, Vec<&'b Block>)> {
-    let is_here = blocks.iter().any(|statement| target(statement) == Some(upstream));
+    let is_here = blocks
+        .iter()
+        .any(|statement| target(statement) == Some(upstream));
     let inside = blocks.iter().flat_map(|block| {
         let all = passing(&block.inner, upstream).into_iter();
         all.map(|(is_root, own)| (is_root || block.words == ["location", "/"], own))
     });
     let outer = || blocks.iter().filter(|statement| statement.inner.is_empty());
     // Each has a copy of the statements around it.
-    let all = is_here.then(|| (false, Vec::new())).into_iter().chain(inside).take(PASSES_MAX);
-    all.map(|(is_root, own)| (is_root, outer().chain(own).collect())).collect()
+    let all = is_here
+        .then(|| (false, Vec::new()))
+        .into_iter()
+        .chain(inside)
+        .take(PASSES_MAX);
+    all.map(|(is_root, own)| (is_root, outer().chain(own).collect()))
+        .collect()
 }
 
 /// The whole statement, and each of its parameters: `server weight 3`.
@@ -276,7 +336,10 @@ fn directives(statement: &Block) -> Vec<Directive> {
     let Block { line, words, .. } = statement;
     let is_server = words[0] == "server";
     let is_parameter = |word: &&String| is_server || word.contains('=');
-    let parameters = words.iter().skip(1 + usize::from(is_server)).filter(is_parameter);
+    let parameters = words
+        .iter()
+        .skip(1 + usize::from(is_server))
+        .filter(is_parameter);
     let parameters = parameters.map(|word| format!("{} {}", words[0], word.replacen('=', " ", 1)));
     // The key of a hash stands between the two.
     let is_ring = words[0] == "hash" && words.last().is_some_and(|word| word == "consistent");

@@ -38,34 +38,67 @@ impl Lines {
     }
 
     fn sentences(self) -> Vec<String> {
-        self.in_order().into_iter().map(|(line, text)| format!("line {line}: {text}")).collect()
+        self.in_order()
+            .into_iter()
+            .map(|(line, text)| format!("line {line}: {text}"))
+            .collect()
     }
 
     /// `None`: there are none.
     fn names(self) -> Option<String> {
-        let more = self.0.len().checked_sub(NAMES_MAX + 1).map(|more| format!("{} more", more + 1));
+        let more = self
+            .0
+            .len()
+            .checked_sub(NAMES_MAX + 1)
+            .map(|more| format!("{} more", more + 1));
         let first = self.in_order().into_iter().take(NAMES_MAX);
-        let names: Vec<String> =
-            first.map(|(line, name)| format!("`{name}` (line {line})")).chain(more).collect();
+        let names: Vec<String> = first
+            .map(|(line, name)| format!("`{name}` (line {line})"))
+            .chain(more)
+            .collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 }
 
 impl From<Notes> for Imported {
-    fn from(Notes { found, open, unread, idle, ignored }: Notes) -> Self {
+    fn from(
+        Notes {
+            found,
+            open,
+            unread,
+            idle,
+            ignored,
+        }: Notes,
+    ) -> Self {
         let (mut found, mut open) = (found.sentences(), open.sentences());
         let ignored = ignored.in_order();
         if !ignored.is_empty() {
             let all = counted(ignored.len() as u64, "other setting");
-            let first = ignored.iter().take(EXAMPLES).map(|(_, name)| format!("`{name}`"));
-            let more = if ignored.len() > EXAMPLES { ", ..." } else { "" };
+            let first = ignored
+                .iter()
+                .take(EXAMPLES)
+                .map(|(_, name)| format!("`{name}`"));
+            let more = if ignored.len() > EXAMPLES {
+                ", ..."
+            } else {
+                ""
+            };
             let first = first.collect::<Vec<_>>().join(", ");
             found.push(format!("nothing to simulate in {all}: {first}{more}"));
         }
         open.extend(
-            idle.names().map(|names| format!("no effect with the other settings: {names}")),
+            idle.names()
+                .map(|names| format!("no effect with the other settings: {names}")),
         );
-        open.extend(unread.names().map(|names| format!("not read, and not simulated: {names}")));
-        Self { found, open, ..Self::default() }
+        open.extend(
+            unread
+                .names()
+                .map(|names| format!("not read, and not simulated: {names}")),
+        );
+        Self {
+            found,
+            open,
+            ..Self::default()
+        }
     }
 }

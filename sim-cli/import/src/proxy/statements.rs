@@ -40,7 +40,11 @@ pub fn statements(text: &str, ends: &[char]) -> Result<Vec<Statement>, String> {
             words.extend(word.take());
             if is_end && (!words.is_empty() || c == '}') {
                 let words = std::mem::take(&mut words);
-                statements.push(Statement { line: first_line, words, end: c });
+                statements.push(Statement {
+                    line: first_line,
+                    words,
+                    end: c,
+                });
             }
         } else {
             word.get_or_insert_default().push(c);
@@ -48,10 +52,14 @@ pub fn statements(text: &str, ends: &[char]) -> Result<Vec<Statement>, String> {
         line += usize::from(c == '\n');
     }
     if let Some((mark, line)) = quote {
-        return Err(format!("line {line}: {mark} opens a text that never ends: close it"));
+        return Err(format!(
+            "line {line}: {mark} opens a text that never ends: close it"
+        ));
     }
     if !words.is_empty() || word.is_some() {
-        return Err(format!("line {first_line}: the file ends within a statement: complete it"));
+        return Err(format!(
+            "line {first_line}: the file ends within a statement: complete it"
+        ));
     }
     Ok(statements)
 }

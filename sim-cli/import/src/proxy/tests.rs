@@ -15,7 +15,9 @@ use crate::tests::assert_says;
 /// Configurations by the names of their files, and their scenarios. What no configuration says is guessed alike in both.
 static CASES: LazyLock<BTreeMap<String, [String; 2]>> = LazyLock::new(|| {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/proxy/cases");
-    let paths = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("a file").path());
+    let paths = fs::read_dir(folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("a file").path());
     let case = |path: std::path::PathBuf| {
         let name = path.file_name()?.to_str()?.to_owned();
         let texts = [&path, &path.with_extension("toml")]
@@ -34,7 +36,10 @@ fn scenario(text: &str) -> Scenario {
 fn configurations_become_scenarios() {
     for [file, expected] in CASES.values() {
         let fleets = read(file).expect("a configuration").expect("valid");
-        let imported = imported(&fleets, None).expect("a fleet").settings.to_string();
+        let imported = imported(&fleets, None)
+            .expect("a fleet")
+            .settings
+            .to_string();
         assert_eq!(scenario(&imported), scenario(expected), "{imported}");
     }
 }
@@ -51,7 +56,10 @@ fn configurations_say_what_is_stated() {
         if let Some(backend) = take(&mut case, "backend") {
             let Fleet { name, servers, .. } = &fleets.as_ref().expect("valid")[0];
             let servers: Vec<&str> = servers.iter().map(|server| &*server.name).collect();
-            assert_eq!(backend.as_str(), Some(&*format!("{name}: {}", servers.join(" "))));
+            assert_eq!(
+                backend.as_str(),
+                Some(&*format!("{name}: {}", servers.join(" ")))
+            );
         }
         let found = fleets.and_then(|fleets| imported(&fleets, None));
         if let Ok(found) = &found {
@@ -65,32 +73,70 @@ fn configurations_say_what_is_stated() {
 fn other_files_are_no_configurations() {
     let long = "x".repeat(10 << 20);
     let log = "192.0.2.1 - - [10/Oct/2000:13:55:36 -0700] \"GET /a HTTP/1.1\" 200 2326\n";
-    for text in ["", "\0\u{1}\u{fffd}", log, "{\"status\": 200}\n{\"status\": 500}\n", &long] {
+    for text in [
+        "",
+        "\0\u{1}\u{fffd}",
+        log,
+        "{\"status\": 200}\n{\"status\": 500}\n",
+        &long,
+    ] {
         assert!(read(text).is_none(), "{text:.80}");
     }
     let long = &long[..1 << 18];
-    for start in ["global\n", "backend b\n server a ", "upstream ", "lb_policy: ", "lb_policy: \""]
-    {
+    for start in [
+        "global\n",
+        "backend b\n server a ",
+        "upstream ",
+        "lb_policy: ",
+        "lb_policy: \"",
+    ] {
         assert!(read(&format!("{start}{long}")).is_some(), "{start}");
     }
-    for (start, part) in
-        [("backend b\n server a x", " check"), ("upstream a ", "{ b "), ("lb_policy: ", "[")]
-    {
-        assert!(read(&(start.to_owned() + &part.repeat(1 << 15))).is_some(), "{start}");
+    for (start, part) in [
+        ("backend b\n server a x", " check"),
+        ("upstream a ", "{ b "),
+        ("lb_policy: ", "["),
+    ] {
+        assert!(
+            read(&(start.to_owned() + &part.repeat(1 << 15))).is_some(),
+            "{start}"
+        );
     }
     let aliases = (1..30).map(|n| format!("a{n}: &a{n} [*a{}, *a{}]\n", n - 1, n - 1));
     let aliases = format!("lb_policy: x\na0: &a0 x\n{}", aliases.collect::<String>());
-    assert!(read(&aliases).expect("YAML").expect_err("2^30 nodes").contains("too much"));
+    assert!(
+        read(&aliases)
+            .expect("YAML")
+            .expect_err("2^30 nodes")
+            .contains("too much")
+    );
     let items = format!("[{}]", "1,".repeat(20_000));
     let copies = (0..60).fold(items, |inner, n| format!("{{k: &b{n} {inner}}}"));
     let copies = format!("lb_policy: x\nb: {copies}\n");
-    assert!(read(&copies).expect("YAML").expect_err("60 copies").contains("too much"));
+    assert!(
+        read(&copies)
+            .expect("YAML")
+            .expect_err("60 copies")
+            .contains("too much")
+    );
     let texts = |count: usize| {
-        format!("lb_policy: x\na: &a {}\nb: [{}1]\n", "x".repeat(100_000), "*a,".repeat(count))
+        format!(
+            "lb_policy: x\na: &a {}\nb: [{}1]\n",
+            "x".repeat(100_000),
+            "*a,".repeat(count)
+        )
     };
-    assert!(read(&texts(1_000)).expect("YAML").expect_err("100 MB").contains("too much"));
+    assert!(
+        read(&texts(1_000))
+            .expect("YAML")
+            .expect_err("100 MB")
+            .contains("too much")
+    );
     let fleets = read(&texts(100)).expect("YAML").expect("a cluster");
-    let said = fleets[0].directives.iter().map(|directive| directive.text.len());
+    let said = fleets[0]
+        .directives
+        .iter()
+        .map(|directive| directive.text.len());
     assert!(said.sum::<usize>() < 1 << 20, "10 MB");
 }
 

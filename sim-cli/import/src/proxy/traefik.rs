@@ -18,19 +18,30 @@ pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
             "this is the static file of Traefik, which has no servers: {help}"
         )));
     }
-    (is_toml(text) || is_traefik)
-        .then(|| read(text, |documents| documents.iter().copied().flat_map(services).collect()))
+    (is_toml(text) || is_traefik).then(|| {
+        read(text, |documents| {
+            documents.iter().copied().flat_map(services).collect()
+        })
+    })
 }
 
 fn is_toml(text: &str) -> bool {
-    text.lines().any(|line| line.trim_start().starts_with("[http.services."))
+    text.lines()
+        .any(|line| line.trim_start().starts_with("[http.services."))
 }
 
 /// What `read` makes of the documents of a text in YAML or TOML.
 pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, String> {
     // JSON is YAML too; only the numbers of lines are lost.
-    let table = || text.parse::<toml::Table>().map_err(|error| error.message().to_owned());
-    let json = if is_toml(text) { serde_json::to_string(&table()?).ok() } else { None };
+    let table = || {
+        text.parse::<toml::Table>()
+            .map_err(|error| error.message().to_owned())
+    };
+    let json = if is_toml(text) {
+        serde_json::to_string(&table()?).ok()
+    } else {
+        None
+    };
     yaml::read(json.as_deref().unwrap_or(text), read)
 }
 
@@ -43,14 +54,19 @@ fn services(document: Node<'_>) -> Vec<Fleet> {
         let routers: Vec<Node<'_>> = routers.map(|(_, router)| router).collect();
         // Routers may stand in another file.
         let is_used = |(name, _): &(&str, Node<'_>)| {
-            let mut used = routers.iter().flat_map(|router| router.items("middlewares"));
+            let mut used = routers
+                .iter()
+                .flat_map(|router| router.items("middlewares"));
             routers.is_empty() || used.any(|used| is_same(used.text(), name))
         };
-        let middlewares =
-            all("middlewares").filter(is_used).flat_map(|(_, one)| one.told("middleware"));
+        let middlewares = all("middlewares")
+            .filter(is_used)
+            .flat_map(|(_, one)| one.told("middleware"));
         let transport = service.text_of("load_balancer.servers_transport");
         let transports = all("servers_transports").filter(|(name, _)| is_same(name, transport));
-        middlewares.chain(transports.flat_map(|(_, one)| one.told("transport"))).collect()
+        middlewares
+            .chain(transports.flat_map(|(_, one)| one.told("transport")))
+            .collect()
     };
     let server = |server: Node<'_>| Server {
         name: host(server.text_of("url")).to_owned(),

@@ -49,7 +49,9 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
         loader.on_event(event, span);
         // Its only error left is that aliases stand for too much.
         if open.len() > DEPTH_MAX || size > SIZE_MAX || loader.error().is_some() {
-            return Err(format!("line {line}: too much to read: leave only the fleet in the file"));
+            return Err(format!(
+                "line {line}: too much to read: leave only the fleet in the file"
+            ));
         }
     }
     let documents = loader.into_documents();
@@ -58,13 +60,18 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
 
 /// Whether a text needs no quotes.
 fn is_plain(text: &str) -> bool {
-    text.chars().all(|c| c.is_ascii_alphanumeric() || "._-+/".contains(c))
+    text.chars()
+        .all(|c| c.is_ascii_alphanumeric() || "._-+/".contains(c))
 }
 
 /// Keys and their values in one line.
 pub(super) fn table<'k>(entries: impl Iterator<Item = (&'k str, String)>) -> String {
     let entry = |(key, value)| {
-        if is_plain(key) { format!("{key}: {value}") } else { format!("{key:?}: {value}") }
+        if is_plain(key) {
+            format!("{key}: {value}")
+        } else {
+            format!("{key:?}: {value}")
+        }
     };
     format!("{{{}}}", entries.map(entry).collect::<Vec<_>>().join(", "))
 }
@@ -80,7 +87,11 @@ impl<'t> Node<'t> {
     }
 
     fn data(self) -> &'t YamlData<'t, MarkedYaml<'t>> {
-        if let YamlData::Tagged(_, value) = &self.0.data { &value.data } else { &self.0.data }
+        if let YamlData::Tagged(_, value) = &self.0.data {
+            &value.data
+        } else {
+            &self.0.data
+        }
     }
 
     /// The value of a dotted key; of none itself. Keys may be written as in `lb_policy` or `lbPolicy`.
@@ -89,12 +100,19 @@ impl<'t> Node<'t> {
             return Some(self);
         }
         let (first, inner) = path.split_once('.').unwrap_or((path, ""));
-        self.entries("").find(|(key, _)| rest(key, first) == Some(""))?.1.get(inner)
+        self.entries("")
+            .find(|(key, _)| rest(key, first) == Some(""))?
+            .1
+            .get(inner)
     }
 
     /// Empty for lists and tables.
     pub fn text(self) -> &'t str {
-        if let YamlData::Representation(text, ..) = self.data() { text } else { "" }
+        if let YamlData::Representation(text, ..) = self.data() {
+            text
+        } else {
+            ""
+        }
     }
 
     pub fn text_of(self, path: &str) -> &'t str {
@@ -103,7 +121,10 @@ impl<'t> Node<'t> {
 
     pub fn entries(self, path: &str) -> impl Iterator<Item = (&'t str, Self)> {
         let table = self.get(path).and_then(|node| node.data().as_mapping());
-        table.into_iter().flatten().map(|(key, value)| (Node(key).text(), Node(value)))
+        table
+            .into_iter()
+            .flatten()
+            .map(|(key, value)| (Node(key).text(), Node(value)))
     }
 
     pub fn items(self, path: &str) -> impl Iterator<Item = Self> {
@@ -143,14 +164,18 @@ impl<'t> Node<'t> {
     /// Everything in it as `name.key value`. Tables are named too: an empty one can mean something.
     pub fn told(self, name: &str) -> Vec<Directive> {
         let items = self.items("").flat_map(|item| item.told(name));
-        let entries =
-            self.entries("").flat_map(|(key, node)| node.told(&format!("{name}.{key:.100}")));
+        let entries = self
+            .entries("")
+            .flat_map(|(key, node)| node.told(&format!("{name}.{key:.100}")));
         let inner = items.chain(entries).collect();
         if matches!(self.data(), YamlData::Sequence(_)) {
             return inner;
         }
         // Aliases can repeat a long text many times.
-        let own = Directive { line: self.line(), text: format!("{name} {:.200}", self.text()) };
+        let own = Directive {
+            line: self.line(),
+            text: format!("{name} {:.200}", self.text()),
+        };
         [vec![own], inner].concat()
     }
 }

@@ -15,17 +15,35 @@ pub type Request = (i64, TraceRecord);
 
 pub fn request(entry: &Entry<'_>) -> Request {
     // A time shorter than the clock of the trace is recorded as 0.
-    let service_ns = entry.at_server_ns.filter(|_| entry.is_good()).map(|ns| ns.max(1));
+    let service_ns = entry
+        .at_server_ns
+        .filter(|_| entry.is_good())
+        .map(|ns| ns.max(1));
     let key = entry.log.key.map(|part| hash(entry.text(part).as_bytes()));
-    (entry.arrived_ns(), TraceRecord { service_ns, key, ..TraceRecord::default() })
+    (
+        entry.arrived_ns(),
+        TraceRecord {
+            service_ns,
+            key,
+            ..TraceRecord::default()
+        },
+    )
 }
 
 /// The format of a file that starts with `head`.
 pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
-    let field = |part, name: &str, unit_ns| NamedField { part, name: name.to_owned(), unit_ns };
+    let field = |part, name: &str, unit_ns| NamedField {
+        part,
+        name: name.to_owned(),
+        unit_ns,
+    };
     match format {
         TraceFormat::Csv(columns) => {
-            let CsvColumns { time_unit_ns, service_unit_ns, .. } = *columns;
+            let CsvColumns {
+                time_unit_ns,
+                service_unit_ns,
+                ..
+            } = *columns;
             let stated = [
                 (Part::Service, &columns.service, Some(service_unit_ns)),
                 (Part::Key, &columns.key, None),
@@ -39,15 +57,28 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
             let header = head.lines().next().ok_or("is empty")?;
             Log::stated(header, &fields).map_err(|error| {
                 let help = "; it looks like a log: write format = \"access_log\"";
-                error + if Log::recognise(head, &[]).is_ok() { help } else { "" }
+                error
+                    + if Log::recognise(head, &[]).is_ok() {
+                        help
+                    } else {
+                        ""
+                    }
             })
         }
-        TraceFormat::AccessLog { stamp, request_time_unit_ns, key } => {
+        TraceFormat::AccessLog {
+            stamp,
+            request_time_unit_ns,
+            key,
+        } => {
             let unit_ns = request_time_unit_ns.filter(|unit_ns| *unit_ns != AUTO);
             let took = unit_ns.map(|_| field(Part::Took, "", unit_ns));
             let mut log = Log::recognise(head, took.as_slice())?;
             log.stamp = stamp.unwrap_or(log.stamp);
-            log.key = Some(if *key == LogKey::Client { Part::Client } else { Part::Key });
+            log.key = Some(if *key == LogKey::Client {
+                Part::Client
+            } else {
+                Part::Key
+            });
             if request_time_unit_ns.is_none() {
                 log.forget_times();
             } else if !log.has(Part::Took) {
@@ -59,7 +90,9 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
         }
         TraceFormat::Mooncake => {
             let log = Log::recognise(head, &[])?;
-            log.has(Part::Prompt).then_some(log).ok_or("its lines have no hash_ids".to_owned())
+            log.has(Part::Prompt)
+                .then_some(log)
+                .ok_or("its lines have no hash_ids".to_owned())
         }
     }
 }
@@ -73,15 +106,25 @@ pub fn notes(format: &TraceFormat, log: &Log, head: &str) -> Vec<String> {
     };
     let is_used = columns.service.is_some() && columns.key.is_some();
     let unused = "not all of its columns are used: write service = \"service_us\", key = \"key\"";
-    let times: Vec<(i64, Nanos)> =
-        head.lines().take(1_000).filter_map(|line| log.time(line)).collect();
-    let at_once = times.windows(2).filter(|pair| pair[0] == pair[1] && pair[0].1 >= SECOND).count();
+    let times: Vec<(i64, Nanos)> = head
+        .lines()
+        .take(1_000)
+        .filter_map(|line| log.time(line))
+        .collect();
+    let at_once = times
+        .windows(2)
+        .filter(|pair| pair[0] == pair[1] && pair[0].1 >= SECOND)
+        .count();
     let whole = "its times are whole seconds: the requests of a second arrive at the same moment";
     let notes = [
         (head.starts_with(REQUESTS_HEADER) && !is_used, unused),
         (at_once * 2 > times.len(), whole),
     ];
-    notes.into_iter().filter(|(is_true, _)| *is_true).map(|(_, note)| note.to_owned()).collect()
+    notes
+        .into_iter()
+        .filter(|(is_true, _)| *is_true)
+        .map(|(_, note)| note.to_owned())
+        .collect()
 }
 
 /// FNV-1a, then mixed, as its high bits are weak for short keys. The hash of the standard library may change with its

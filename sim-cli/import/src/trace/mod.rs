@@ -40,13 +40,22 @@ pub struct Traces {
 
 impl Traces {
     pub fn new(open: Open) -> Self {
-        Self { open, sorted: Mutex::default(), skipped: reader::Report::default() }
+        Self {
+            open,
+            sorted: Mutex::default(),
+            skipped: reader::Report::default(),
+        }
     }
 
     /// Opens `path`, which is `config.file` relative to the working directory.
     pub fn open(&self, path: &Path, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
         let (path, report) = (path.to_owned(), Arc::clone(&self.skipped));
-        let file = TraceFile { open: self.open, path, config: config.clone(), report };
+        let file = TraceFile {
+            open: self.open,
+            path,
+            config: config.clone(),
+            report,
+        };
         let sorted = self.sorted(&file)?;
         if sorted.is_none() && config.states_tokens() {
             let file = &config.file;
@@ -83,7 +92,12 @@ impl Traces {
     }
 
     pub fn skipped(&self) -> Vec<SkippedLines> {
-        self.skipped.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.skipped
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+            .cloned()
+            .collect()
     }
 
     fn sorted(&self, file: &TraceFile) -> Result<Option<Arc<Sorted>>, String> {
@@ -91,7 +105,12 @@ impl Traces {
         if is_pipe(path) {
             return Ok(None);
         }
-        let name = format!("{} {:?} {:?}", path.display(), config.format, config.window_ns);
+        let name = format!(
+            "{} {:?} {:?}",
+            path.display(),
+            config.format,
+            config.window_ns
+        );
         // Other runs wait for the first one instead of sorting the file again.
         let mut known = self.sorted.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sorted) = known.get(&name) {

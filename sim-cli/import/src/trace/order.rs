@@ -64,13 +64,20 @@ impl Sorted {
         }
         drop(reader);
         let Some(place) = late else { return Ok(None) };
-        let start_ns = if config.origin() == TimeOrigin::Zero { 0 } else { first_ns };
+        let start_ns = if config.origin() == TimeOrigin::Zero {
+            0
+        } else {
+            first_ns
+        };
         let mut reader = file.read()?;
         let (mut requests, mut prompts) = (Vec::new(), Vec::new());
         let read = |entry: &Entry<'_>| (request(entry), entry.prompt.clone());
         while let Some(((at_ns, mut record), prompt)) = reader.next(read)? {
             let after_ns = at_ns.abs_diff(start_ns);
-            if config.window_ns.is_none_or(|(from, to)| (from..to).contains(&after_ns)) {
+            if config
+                .window_ns
+                .is_none_or(|(from, to)| (from..to).contains(&after_ns))
+            {
                 record.prompt = prompt.is_some().then_some(prompts.len() as u32);
                 prompts.extend(prompt);
                 requests.push((at_ns, record));
@@ -84,14 +91,24 @@ impl Sorted {
             }
         }
         requests.sort_by_key(|(at_ns, _)| *at_ns);
-        let first_ns = requests.first().map_or(first_ns, |first| first_ns.min(first.0));
-        Ok(Some(Self { requests, prompts: prompts.into(), first_ns }))
+        let first_ns = requests
+            .first()
+            .map_or(first_ns, |first| first_ns.min(first.0));
+        Ok(Some(Self {
+            requests,
+            prompts: prompts.into(),
+            first_ns,
+        }))
     }
 }
 
 /// The requests of a file from the first one on.
 pub fn requests(file: &TraceFile, sorted: Option<&Arc<Sorted>>) -> Result<Requests, String> {
-    let Some(sorted) = sorted.cloned() else { return Ok(streamed(file.read()?)) };
+    let Some(sorted) = sorted.cloned() else {
+        return Ok(streamed(file.read()?));
+    };
     let mut numbers = 0..sorted.requests.len();
-    Ok(Box::new(move || Ok(numbers.next().map(|number| sorted.requests[number]))))
+    Ok(Box::new(move || {
+        Ok(numbers.next().map(|number| sorted.requests[number]))
+    }))
 }

@@ -62,9 +62,19 @@ impl SkippedLines {
 
 impl fmt::Display for SkippedLines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { file, lines, bad_lines, first_bad_lines, other_lines, .. } = self;
-        let mut text: Vec<String> =
-            self.notes.iter().map(|note| format!("{file}: {note}")).collect();
+        let Self {
+            file,
+            lines,
+            bad_lines,
+            first_bad_lines,
+            other_lines,
+            ..
+        } = self;
+        let mut text: Vec<String> = self
+            .notes
+            .iter()
+            .map(|note| format!("{file}: {note}"))
+            .collect();
         if self.left_out() > 0 {
             text.push(format!(
                 "{file}: {lines} lines read, skipped: {bad_lines} bad, {other_lines} about something else"
@@ -96,8 +106,18 @@ pub struct TraceFile {
 
 impl TraceFile {
     pub fn read(&self) -> Result<Reader, String> {
-        let Self { open, path, config, report } = self;
-        let TraceConfig { file, format, bad_lines_max, .. } = config;
+        let Self {
+            open,
+            path,
+            config,
+            report,
+        } = self;
+        let TraceConfig {
+            file,
+            format,
+            bad_lines_max,
+            ..
+        } = config;
         let failed = |error| format!("{file}: cannot read {}: {error}", path.display());
         let (source, mut notes) = (open(path).map_err(failed)?, Vec::new());
         let mut reader = Reader::new(source, file, *bad_lines_max, |head| {
@@ -139,10 +159,17 @@ impl Reader {
             header: Vec::new(),
             log: recognise(&head).map_err(|error| wrong(&error))?,
             bad_lines_max,
-            skipped: SkippedLines { file: file.to_owned(), ..SkippedLines::default() },
+            skipped: SkippedLines {
+                file: file.to_owned(),
+                ..SkippedLines::default()
+            },
             report: Report::default(),
         };
-        if head.lines().next().is_some_and(|first| reader.log.is_header(first)) {
+        if head
+            .lines()
+            .next()
+            .is_some_and(|first| reader.log.is_header(first))
+        {
             reader.read_line()?;
             reader.header.clone_from(&reader.text);
         }
@@ -208,7 +235,9 @@ impl Reader {
             *count += 1;
         } else {
             self.skipped.kinds.push((reason.to_owned(), 1));
-            self.skipped.first_bad_lines.push(format!("{}: {reason}", self.place()));
+            self.skipped
+                .first_bad_lines
+                .push(format!("{}: {reason}", self.place()));
         }
         // The first few lines may all be bad.
         self.check(self.skipped.lines.max(1_000))
@@ -220,7 +249,11 @@ impl Reader {
         if bad as f64 <= self.bad_lines_max * lines as f64 {
             return Ok(());
         }
-        let SkippedLines { first_bad_lines, lines, .. } = &self.skipped;
+        let SkippedLines {
+            first_bad_lines,
+            lines,
+            ..
+        } = &self.skipped;
         Err(format!(
             "{} ({bad} of the {lines} lines read are bad; to leave out all bad lines: bad_lines_max = 1 in the scenario \
              or lbsim import --bad-lines-max 1)",
@@ -248,13 +281,17 @@ fn kind(reason: &str) -> (Option<&str>, Option<&str>) {
 pub fn peek(source: Source) -> io::Result<(String, Source)> {
     let mut source = BufReader::new(decompressed(source)?);
     let mut head = Vec::new();
-    (&mut source).take(16 * LINE_MAX as u64).read_until(b'\n', &mut head)?;
+    (&mut source)
+        .take(16 * LINE_MAX as u64)
+        .read_until(b'\n', &mut head)?;
     let length = (&mut source).take(HEAD).read_to_end(&mut head)?;
     let end = match head.iter().rposition(|byte| *byte == b'\n') {
         Some(end) if length as u64 == HEAD => end,
         _ => head.len(),
     };
-    let text = String::from_utf8_lossy(&head[..end]).trim_start_matches('\u{feff}').to_owned();
+    let text = String::from_utf8_lossy(&head[..end])
+        .trim_start_matches('\u{feff}')
+        .to_owned();
     Ok((text, Box::new(Cursor::new(head).chain(source))))
 }
 
@@ -283,7 +320,9 @@ impl Read for Zstd {
                 frame.reset(&mut *file).map_err(io::Error::other)?;
             }
             let blocks = ruzstd::decoding::BlockDecodingStrategy::UptoBlocks(1);
-            frame.decode_blocks(&mut *file, blocks).map_err(io::Error::other)?;
+            frame
+                .decode_blocks(&mut *file, blocks)
+                .map_err(io::Error::other)?;
         }
         frame.read(buffer)
     }

@@ -38,7 +38,11 @@ impl Replay {
         let first_ns = sorted.as_ref().map(|sorted| sorted.first_ns);
         Ok(Self {
             requests: requests(&file, sorted.as_ref())?,
-            origin_ns: if file.config.origin() == TimeOrigin::Zero { Some(0) } else { first_ns },
+            origin_ns: if file.config.origin() == TimeOrigin::Zero {
+                Some(0)
+            } else {
+                first_ns
+            },
             file,
             sorted,
             start_ns: 0,
@@ -58,7 +62,9 @@ impl Replay {
                 if at_ns >= to_ns {
                     return Ok(None);
                 }
-                let Some(inside_ns) = at_ns.checked_sub(from_ns) else { continue };
+                let Some(inside_ns) = at_ns.checked_sub(from_ns) else {
+                    continue;
+                };
                 at_ns = inside_ns;
             }
             self.service_ns = record.service_ns.or(self.service_ns);
@@ -72,7 +78,12 @@ impl Replay {
             self.last_ns = at_ns;
             self.count += 1;
             self.total += 1;
-            let TraceConfig { file, scale_rate, scale_service, .. } = &self.file.config;
+            let TraceConfig {
+                file,
+                scale_rate,
+                scale_service,
+                ..
+            } = &self.file.config;
             let at_ns = scale(self.start_ns.saturating_add(at_ns), 1.0 / scale_rate);
             if self.total > at_ns.saturating_add(AT_ONCE_MAX) {
                 // Clocks tell no more apart.
@@ -98,9 +109,17 @@ impl TraceSource for Replay {
         }
         let file = &self.file.config.file;
         if self.count == 0 {
-            let part = self.file.config.window_ns.map_or_else(String::new, |(from_ns, to_ns)| {
-                format!(" in the window from {} s to {} s", seconds(from_ns), seconds(to_ns))
-            });
+            let part = self
+                .file
+                .config
+                .window_ns
+                .map_or_else(String::new, |(from_ns, to_ns)| {
+                    format!(
+                        " in the window from {} s to {} s",
+                        seconds(from_ns),
+                        seconds(to_ns)
+                    )
+                });
             return Err(format!("{file}: no request{part}"));
         }
         if !self.file.config.repeat {
@@ -111,7 +130,11 @@ impl TraceSource for Replay {
         let length_ns = match self.file.config.window_ns {
             Some((from_ns, to_ns)) => to_ns - from_ns,
             None if span_ns > 0 => self.last_ns + (span_ns / (self.count - 1)).max(1),
-            None => return Err(format!("{file}: too short for a loop; state its length: window")),
+            None => {
+                return Err(format!(
+                    "{file}: too short for a loop; state its length: window"
+                ));
+            }
         };
         self.start_ns = self.start_ns.saturating_add(length_ns);
         self.count = 0;
@@ -120,11 +143,17 @@ impl TraceSource for Replay {
     }
 
     fn prompts(&self) -> Arc<[RecordedPrompt]> {
-        self.sorted.as_ref().map_or_else(Arc::default, |sorted| Arc::clone(&sorted.prompts))
+        self.sorted
+            .as_ref()
+            .map_or_else(Arc::default, |sorted| Arc::clone(&sorted.prompts))
     }
 }
 
 /// `ns` times `factor`, rounded; exact if the factor is 1.
 fn scale(ns: Nanos, factor: f64) -> Nanos {
-    if (factor - 1.0).abs() < f64::EPSILON { ns } else { (ns as f64 * factor).round() as Nanos }
+    if (factor - 1.0).abs() < f64::EPSILON {
+        ns
+    } else {
+        (ns as f64 * factor).round() as Nanos
+    }
 }

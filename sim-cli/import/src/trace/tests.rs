@@ -23,7 +23,10 @@ fn csv() -> TraceConfig {
         key: Some("user".into()),
         ..CsvColumns::default()
     };
-    TraceConfig { bad_lines_max: 1.0, ..trace_in("shop.csv", TraceFormat::Csv(columns)) }
+    TraceConfig {
+        bad_lines_max: 1.0,
+        ..trace_in("shop.csv", TraceFormat::Csv(columns))
+    }
 }
 
 struct Read {
@@ -48,29 +51,73 @@ fn read(bytes: &[u8], config: &TraceConfig, most: usize) -> Read {
         Ok(())
     });
     let skipped = traces.skipped().pop().unwrap_or_default();
-    Read { times, error: done.err(), skipped }
+    Read {
+        times,
+        error: done.err(),
+        skipped,
+    }
 }
 
 #[test]
 fn bad_lines_are_reported_and_skipped() {
     for (rows, good, message) in [
-        ("1,1,a\nsoon,1,a\n", 1, "shop.csv:3: `at`: `soon` is no time"),
+        (
+            "1,1,a\nsoon,1,a\n",
+            1,
+            "shop.csv:3: `at`: `soon` is no time",
+        ),
         ("-1,1,a\n2,1,a\n", 1, "shop.csv:2: `at`: `-1` is no time"),
-        ("1,NaN,a\n2,1,a\n", 1, "shop.csv:2: `work`: `NaN` is no time"),
-        (",1,a\r\n\r\n2,1,a\r\n", 1, "shop.csv:2: `at`: `` is no time"),
+        (
+            "1,NaN,a\n2,1,a\n",
+            1,
+            "shop.csv:2: `work`: `NaN` is no time",
+        ),
+        (
+            ",1,a\r\n\r\n2,1,a\r\n",
+            1,
+            "shop.csv:2: `at`: `` is no time",
+        ),
         ("1,1\n2,1,a\n", 1, "shop.csv:2: has 2 of 3 fields"),
-        ("9999999999,1,a\n2,1,a\n", 1, "shop.csv:2: `at`: `9999999999` is no time"),
+        (
+            "9999999999,1,a\n2,1,a\n",
+            1,
+            "shop.csv:2: `at`: `9999999999` is no time",
+        ),
         // An open quote ends with its line.
-        ("1,\"1,a\n2,1,a\n3,1,\"a,\"\"b\"\n", 2, "shop.csv:2: has 2 of 3 fields"),
-        (&format!("1,1,{}\n2,1,a\n", "a".repeat(1 << 20)), 1, "shop.csv:2: is longer than 1 MiB"),
+        (
+            "1,\"1,a\n2,1,a\n3,1,\"a,\"\"b\"\n",
+            2,
+            "shop.csv:2: has 2 of 3 fields",
+        ),
+        (
+            &format!("1,1,{}\n2,1,a\n", "a".repeat(1 << 20)),
+            1,
+            "shop.csv:2: is longer than 1 MiB",
+        ),
     ] {
         let text = format!("at,work,user\n{rows}");
-        let Read { times, error, skipped } = read(text.as_bytes(), &csv(), usize::MAX);
-        assert_eq!((times.len(), error, skipped.bad_lines), (good, None, 1), "{rows}");
+        let Read {
+            times,
+            error,
+            skipped,
+        } = read(text.as_bytes(), &csv(), usize::MAX);
+        assert_eq!(
+            (times.len(), error, skipped.bad_lines),
+            (good, None, 1),
+            "{rows}"
+        );
         assert!(skipped.first_bad_lines[0].contains(message), "{skipped}");
-        let strict = TraceConfig { bad_lines_max: 0.01, ..csv() };
-        let error = read(text.as_bytes(), &strict, usize::MAX).error.expect("too many bad lines");
-        assert!(error.contains(message) && error.contains("bad_lines_max"), "{error}");
+        let strict = TraceConfig {
+            bad_lines_max: 0.01,
+            ..csv()
+        };
+        let error = read(text.as_bytes(), &strict, usize::MAX)
+            .error
+            .expect("too many bad lines");
+        assert!(
+            error.contains(message) && error.contains("bad_lines_max"),
+            "{error}"
+        );
     }
 }
 
@@ -88,16 +135,30 @@ fn joined_logs_are_replayed_in_order_of_time() {
         }
         let [one, two] =
             [log.to_owned(), log.repeat(2)].map(|text| read(text.as_bytes(), &config, 99));
-        assert_eq!((one.times.len(), two.times.len(), two.error), (requests, 2 * requests, None));
+        assert_eq!(
+            (one.times.len(), two.times.len(), two.error),
+            (requests, 2 * requests, None)
+        );
         assert!(two.times.is_sorted(), "{format}: {:?}", two.times);
-        assert_eq!((two.skipped.lines, two.skipped.left_out()), (2 * requests as u64, 0));
+        assert_eq!(
+            (two.skipped.lines, two.skipped.left_out()),
+            (2 * requests as u64, 0)
+        );
         // Where only the second is known, the second log has other times within it.
         let mut times = two.times;
         times.dedup();
         let is_spread = log.ends_with("1,0.5\n");
-        assert_eq!(times.len(), if is_spread { 2 * requests } else { requests }, "{format}");
+        assert_eq!(
+            times.len(),
+            if is_spread { 2 * requests } else { requests },
+            "{format}"
+        );
         config.window_ns = Some((0, 2 * SECOND));
-        assert_eq!(read(log.repeat(2).as_bytes(), &config, 99).times.len() % 2, 0, "{format}");
+        assert_eq!(
+            read(log.repeat(2).as_bytes(), &config, 99).times.len() % 2,
+            0,
+            "{format}"
+        );
     }
 }
 
@@ -105,13 +166,25 @@ fn joined_logs_are_replayed_in_order_of_time() {
 #[test]
 fn late_lines_of_a_stream_are_reported() {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(b"at,work,user\n2,1,a\n1,1,a\n3,1,a\n").expect("written");
+    file.write_all(b"at,work,user\n2,1,a\n1,1,a\n3,1,a\n")
+        .expect("written");
     let path = file.path().to_owned();
-    let file = TraceFile { open, path, config: csv(), report: reader::Report::default() };
+    let file = TraceFile {
+        open,
+        path,
+        config: csv(),
+        report: reader::Report::default(),
+    };
     let mut next = streamed(file.read().expect("a trace"));
-    assert_eq!(std::iter::from_fn(move || next().expect("readable")).count(), 2);
+    assert_eq!(
+        std::iter::from_fn(move || next().expect("readable")).count(),
+        2
+    );
     let found = file.report.lock().expect("whole")["shop.csv"].to_string();
-    assert!(found.contains("shop.csv:3: is 1000000000 ns earlier than a line above it"), "{found}");
+    assert!(
+        found.contains("shop.csv:3: is 1000000000 ns earlier than a line above it"),
+        "{found}"
+    );
 }
 
 #[test]
@@ -127,17 +200,24 @@ fn a_trace_without_requests_is_an_error() {
         }
     }
     let all = "at,work,user\n".to_owned() + &"0,1,a\n".repeat(1_010);
-    let error = read(all.as_bytes(), &csv(), usize::MAX).error.expect("too many");
+    let error = read(all.as_bytes(), &csv(), usize::MAX)
+        .error
+        .expect("too many");
     assert!(error.contains("more than one a nanosecond"), "{error}");
 }
 
 #[test]
 fn the_rate_of_a_trace_is_measured() {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(b"at,work,user\n1,1,a\n2,1,a\n3,1,a\n").expect("written");
+    file.write_all(b"at,work,user\n1,1,a\n2,1,a\n3,1,a\n")
+        .expect("written");
     let rate =
         |config: &TraceConfig, end_s| Traces::new(open).rate(file.path(), config, end_s * SECOND);
-    let fast = TraceConfig { repeat: true, scale_rate: 10.0, ..csv() };
+    let fast = TraceConfig {
+        repeat: true,
+        scale_rate: 10.0,
+        ..csv()
+    };
     assert_eq!(rate(&csv(), 3), Ok(Some(2.0 / 3.0)));
     let measured = rate(&fast, 100).expect("readable").expect("a file");
     assert!((measured - 0.75).abs() < 0.01, "{measured}");
@@ -147,16 +227,36 @@ fn the_rate_of_a_trace_is_measured() {
 #[test]
 fn wrong_files_are_refused() {
     let hopeless = "at,work,user\n".to_owned() + &"x,1,a\n".repeat(100_000);
-    let strict = TraceConfig { bad_lines_max: 0.01, ..csv() };
+    let strict = TraceConfig {
+        bad_lines_max: 0.01,
+        ..csv()
+    };
     let skipped = read(hopeless.as_bytes(), &strict, usize::MAX).skipped;
     assert_eq!((skipped.lines, skipped.first_bad_lines.len()), (11, 1));
-    assert!(skipped.to_string().ends_with("(11 such lines)"), "{skipped}");
-    let window = TraceConfig { window_ns: Some((0, SECOND)), ..csv() };
+    assert!(
+        skipped.to_string().ends_with("(11 such lines)"),
+        "{skipped}"
+    );
+    let window = TraceConfig {
+        window_ns: Some((0, SECOND)),
+        ..csv()
+    };
     for (text, config, message) in [
-        ("when,work\n", csv(), "shop.csv: no field `at`; there are `when`, `work`"),
-        ("at,work,user\n5,1,a\n", window, "shop.csv: no request in the window from 0 s to 1 s"),
+        (
+            "when,work\n",
+            csv(),
+            "shop.csv: no field `at`; there are `when`, `work`",
+        ),
+        (
+            "at,work,user\n5,1,a\n",
+            window,
+            "shop.csv: no request in the window from 0 s to 1 s",
+        ),
     ] {
-        assert_eq!(read(text.as_bytes(), &config, 1).error.as_deref(), Some(message));
+        assert_eq!(
+            read(text.as_bytes(), &config, 1).error.as_deref(),
+            Some(message)
+        );
     }
     let file = Traces::new(open).open(Path::new("no/such/file"), &csv());
     assert!(file.err().expect("missing").starts_with("shop.csv: "));
@@ -166,19 +266,47 @@ fn wrong_files_are_refused() {
 fn a_loop_starts_again_at_the_end_of_its_window() {
     let text = b"at,work,user\n0,1,a\n1,1,a\n3,1,a\nx,1,a\n";
     // Without a window, a mean gap of 1.5 s follows the last arrival.
-    let mut config = TraceConfig { repeat: true, scale_rate: 2.0, ..csv() };
+    let mut config = TraceConfig {
+        repeat: true,
+        scale_rate: 2.0,
+        ..csv()
+    };
     let endless = read(text, &config, 7);
     let quarters = [0, 2, 6, 9, 11, 15, 18];
-    assert_eq!(endless.times, quarters.map(|quarters: u64| quarters * SECOND / 4));
+    assert_eq!(
+        endless.times,
+        quarters.map(|quarters: u64| quarters * SECOND / 4)
+    );
     assert_eq!(endless.skipped.bad_lines, 1, "only the first pass counts");
     (config.window_ns, config.scale_rate) = (Some((SECOND, 4 * SECOND)), 1.0);
-    assert_eq!(read(text, &config, 5).times, [0, 2, 3, 5, 6].map(|s| s * SECOND));
-    let single = read(b"at,work,user\n5,1,a\n", &TraceConfig { repeat: true, ..csv() }, 9);
-    assert!(single.error.expect("no length").contains("too short for a loop"));
+    assert_eq!(
+        read(text, &config, 5).times,
+        [0, 2, 3, 5, 6].map(|s| s * SECOND)
+    );
+    let single = read(
+        b"at,work,user\n5,1,a\n",
+        &TraceConfig {
+            repeat: true,
+            ..csv()
+        },
+        9,
+    );
+    assert!(
+        single
+            .error
+            .expect("no length")
+            .contains("too short for a loop")
+    );
     let calls = b"end_s,duration_s\n4.5,3\n3.5,1\n";
     let format = TraceFormat::named("access_log").expect("a format");
-    let sorted = TraceConfig { repeat: true, ..trace_in("t", format) };
-    assert_eq!(read(calls, &sorted, 4).times, [0, 1, 2, 3].map(|s| s * SECOND));
+    let sorted = TraceConfig {
+        repeat: true,
+        ..trace_in("t", format)
+    };
+    assert_eq!(
+        read(calls, &sorted, 4).times,
+        [0, 1, 2, 3].map(|s| s * SECOND)
+    );
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -201,7 +329,9 @@ fn compressed_files_are_read() {
         let bytes = [compress(first.as_bytes()), compress(second.as_bytes())].concat();
         let found = read(&bytes, &csv(), usize::MAX);
         assert_eq!((found.times.len(), found.error), (50_000, None));
-        let error = read(&bytes[..bytes.len() / 2], &csv(), usize::MAX).error.expect("cut off");
+        let error = read(&bytes[..bytes.len() / 2], &csv(), usize::MAX)
+            .error
+            .expect("cut off");
         assert!(error.starts_with("shop.csv"), "{error}");
     }
 }
@@ -262,5 +392,9 @@ proptest! {
 }
 
 fn trace_in(file: &str, format: TraceFormat) -> TraceConfig {
-    TraceConfig { file: file.to_owned(), format, ..TraceConfig::default() }
+    TraceConfig {
+        file: file.to_owned(),
+        format,
+        ..TraceConfig::default()
+    }
 }

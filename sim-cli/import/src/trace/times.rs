@@ -9,14 +9,18 @@ use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 pub fn parse_nanos(text: &str, unit_ns: Nanos) -> Option<Nanos> {
     if text.contains(['e', 'E']) {
         let ns = text.parse::<f64>().ok()? * unit_ns as f64;
-        return (0.0..u64::MAX as f64).contains(&ns).then(|| ns.round() as Nanos);
+        return (0.0..u64::MAX as f64)
+            .contains(&ns)
+            .then(|| ns.round() as Nanos);
     }
     if matches!(text, "" | ".") {
         return None;
     }
     let number = |digits: &str| {
         digits.chars().try_fold(0_u64, |number, digit| {
-            number.checked_mul(10)?.checked_add(digit.to_digit(10)?.into())
+            number
+                .checked_mul(10)?
+                .checked_add(digit.to_digit(10)?.into())
         })
     };
     let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
@@ -24,18 +28,29 @@ pub fn parse_nanos(text: &str, unit_ns: Nanos) -> Option<Nanos> {
     let decimals = decimals.get(..18).unwrap_or(decimals);
     let fraction = 2 * u128::from(number(decimals)?) * u128::from(unit_ns);
     let scale = 10_u128.pow(decimals.len() as u32);
-    number(whole)?.checked_mul(unit_ns)?.checked_add(((fraction + scale) / (2 * scale)) as Nanos)
+    number(whole)?
+        .checked_mul(unit_ns)?
+        .checked_add(((fraction + scale) / (2 * scale)) as Nanos)
 }
 
 /// A date and time [ns since 1970], such as `2023-11-16 18:15:46.68`, `2023-11-16T18:15:46+01:00` or
 /// `10/Oct/2000:13:55:36 -0700`.
 pub fn parse_date_time(text: &str) -> Option<i64> {
-    let text = if text.contains('/') { log_time(text)? } else { text.replace(['\t', ','], " ") };
-    let zone_at = text.get(19..)?.find(['Z', '+', '-']).map_or(text.len(), |at| 19 + at);
+    let text = if text.contains('/') {
+        log_time(text)?
+    } else {
+        text.replace(['\t', ','], " ")
+    };
+    let zone_at = text
+        .get(19..)?
+        .find(['Z', '+', '-'])
+        .map_or(text.len(), |at| 19 + at);
     let (time, zone) = text.split_at(zone_at);
     let time = humantime::parse_rfc3339_weak(time).ok()?;
     let ns = time.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos();
-    i64::try_from(ns).ok()?.checked_sub(parse_zone(zone)? * SECOND.cast_signed())
+    i64::try_from(ns)
+        .ok()?
+        .checked_sub(parse_zone(zone)? * SECOND.cast_signed())
 }
 
 /// `10/Oct/2000:13:55:36 -0700` as `2000-10-10 13:55:36-0700`. HAProxy writes no zone.
@@ -65,7 +80,11 @@ pub fn parse_stamp(text: &str, unit_ns: Nanos) -> Option<(i64, Nanos)> {
     } else {
         i64::try_from(parse_nanos(text, unit_ns)?).ok()?
     };
-    let digits = decimals.bytes().take_while(u8::is_ascii_digit).count().min(9);
+    let digits = decimals
+        .bytes()
+        .take_while(u8::is_ascii_digit)
+        .count()
+        .min(9);
     Some((ns, (unit_ns / 10_u64.pow(digits as u32)).max(1)))
 }
 
@@ -75,7 +94,10 @@ fn parse_zone(text: &str) -> Option<i64> {
     let (hours, minutes) = match digits.len() {
         0 => (0, 0),
         3 => (digits.parse().ok()?, 0),
-        5 => digits.parse().map(|number: i64| (number / 100, number % 100)).ok()?,
+        5 => digits
+            .parse()
+            .map(|number: i64| (number / 100, number % 100))
+            .ok()?,
         _ => return None,
     };
     (hours.abs() < 24 && minutes.abs() < 60).then_some(hours * 3_600 + minutes * 60)
@@ -98,7 +120,11 @@ mod tests {
                         parse_nanos(text, log::unit(unit).expect("a unit")).map(|ns| ns.to_string())
                     }
                 };
-                assert_eq!(Some(&*found.unwrap_or_default()), expected.as_str(), "{kind}: {text}");
+                assert_eq!(
+                    Some(&*found.unwrap_or_default()),
+                    expected.as_str(),
+                    "{kind}: {text}"
+                );
             }
         }
     }

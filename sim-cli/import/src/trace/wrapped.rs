@@ -17,9 +17,18 @@ type Recognise = fn(&str) -> bool;
 
 const WRAPPINGS: [(Recognise, Unwrap); 4] = [
     (has_spans, spans),
-    (|head| are_most(head, |line| inner_line(line).is_some()), inner_line),
-    (|head| are_most(head, |line| behind_prefix(line).is_some()), behind_prefix),
-    (|head| !is_plain(head) && are_most(head, |line| pairs(line).is_some()), pairs),
+    (
+        |head| are_most(head, |line| inner_line(line).is_some()),
+        inner_line,
+    ),
+    (
+        |head| are_most(head, |line| behind_prefix(line).is_some()),
+        behind_prefix,
+    ),
+    (
+        |head| !is_plain(head) && are_most(head, |line| pairs(line).is_some()),
+        pairs,
+    ),
 ];
 /// Lines from which that is found.
 const SAMPLE: usize = 20;
@@ -35,7 +44,10 @@ fn has_spans(head: &str) -> bool {
 }
 
 fn are_most(head: &str, is: fn(&str) -> bool) -> bool {
-    let lines = head.lines().filter(|line| !line.trim().is_empty()).take(SAMPLE);
+    let lines = head
+        .lines()
+        .filter(|line| !line.trim().is_empty())
+        .take(SAMPLE);
     let (yes, no): (Vec<&str>, Vec<&str>) = lines.partition(|line| is(line));
     yes.len() > no.len()
 }
@@ -51,7 +63,12 @@ pub fn unwrapped(mut source: Source) -> io::Result<(String, Source)> {
         let first = head.split_once('\n').map_or("", |(first, _)| first);
         let is_one = first.starts_with(['{', '[']) && from_str::<IgnoredAny>(first).is_err();
         let (source_of_all, lines) = (BufReader::new(whole), Cursor::default());
-        source = Box::new(Unwrapped { source: source_of_all, unwrap, is_one, lines });
+        source = Box::new(Unwrapped {
+            source: source_of_all,
+            unwrap,
+            is_one,
+            lines,
+        });
         // Damaged spans stay as they are, and would be found again.
         if has_spans(&head) {
             return peek(source);
@@ -104,8 +121,12 @@ fn inner_line(line: &str) -> Option<String> {
 
 /// The object in `web-1  | {...}`, and in `2026-11-24T10:00:00Z stdout F {...}`.
 fn behind_prefix(line: &str) -> Option<String> {
-    let object = &line[line.find('{').filter(|at| *at > 0 && !line.starts_with('['))?..];
-    from_str::<Map<String, Value>>(object).is_ok().then(|| object.to_owned())
+    let object = &line[line
+        .find('{')
+        .filter(|at| *at > 0 && !line.starts_with('['))?..];
+    from_str::<Map<String, Value>>(object)
+        .is_ok()
+        .then(|| object.to_owned())
 }
 
 /// `2026-11-24T10:00:00Z app: status=200 took=31ms` as an object.
@@ -152,16 +173,27 @@ fn visit(value: &Value, around: &Map<String, Value>, lines: &mut String) {
         attributes(of_span.unwrap_or(&Value::Null), &mut fields);
         fields.retain(|name, _| meaning(name).is_some());
         attributes(span, &mut fields);
-        let number = |key: &str| span[key].as_u64().or_else(|| span[key].as_str()?.parse().ok());
+        let number = |key: &str| {
+            span[key]
+                .as_u64()
+                .or_else(|| span[key].as_str()?.parse().ok())
+        };
         // Jaeger has microseconds.
         let jaeger = number("startTime").zip(number("duration"));
-        let start = jaeger.map(|(at, took)| (at * 1_000, took * 1_000)).or_else(|| {
-            let (start, end) = (number("startTimeUnixNano")?, number("endTimeUnixNano")?);
-            Some((start, end.saturating_sub(start)))
-        });
-        let kind = fields.remove("span.kind").unwrap_or(span["kind"].clone()).to_string();
+        let start = jaeger
+            .map(|(at, took)| (at * 1_000, took * 1_000))
+            .or_else(|| {
+                let (start, end) = (number("startTimeUnixNano")?, number("endTimeUnixNano")?);
+                Some((start, end.saturating_sub(start)))
+            });
+        let kind = fields
+            .remove("span.kind")
+            .unwrap_or(span["kind"].clone())
+            .to_string();
         let is_server = kind == "2" || kind.to_lowercase().contains("server");
-        let Some((start_ns, took_ns)) = start.filter(|_| is_server) else { continue };
+        let Some((start_ns, took_ns)) = start.filter(|_| is_server) else {
+            continue;
+        };
         fields.insert("start_ns".to_owned(), start_ns.into());
         fields.insert("span_ns".to_owned(), took_ns.into());
         *lines += &(Value::Object(fields).to_string() + "\n");
@@ -172,10 +204,16 @@ fn visit(value: &Value, around: &Map<String, Value>, lines: &mut String) {
 
 /// `{"key": "http.status_code", "value": 200}`, with the type around the value in OpenTelemetry.
 fn attributes(of: &Value, found: &mut Map<String, Value>) {
-    found.extend(of["serviceName"].as_str().map(|name| ("service.name".to_owned(), name.into())));
+    found.extend(
+        of["serviceName"]
+            .as_str()
+            .map(|name| ("service.name".to_owned(), name.into())),
+    );
     for list in ["tags", "attributes"] {
         for one in of[list].as_array().into_iter().flatten() {
-            let typed = one["value"].as_object().and_then(|typed| typed.values().next());
+            let typed = one["value"]
+                .as_object()
+                .and_then(|typed| typed.values().next());
             let value = typed.unwrap_or(&one["value"]).clone();
             found.extend(one["key"].as_str().map(|key| (key.to_owned(), value)));
         }

@@ -14,8 +14,13 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let servers: Vec<String> = places.servers.iter().map(ToString::to_string).collect();
     let (host, port) = (places.balancer.ip(), places.balancer.port());
     copied.add(0, "{\nadmin off\nauto_https off\npersist_config off\n}");
-    copied
-        .add(0, &format!("http://:{port} {{\nbind {host}\nreverse_proxy {} {{", servers.join(" ")));
+    copied.add(
+        0,
+        &format!(
+            "http://:{port} {{\nbind {host}\nreverse_proxy {} {{",
+            servers.join(" ")
+        ),
+    );
     let mut own = Vec::new();
     for Directive { line, text } in &file.fleet.directives {
         match first(text) {
@@ -23,7 +28,12 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
                 let help = "name the servers instead";
                 return Err(format!("line {line}: `dynamic` looks up servers: {help}"));
             }
-            "lb_policy" if text.split(' ').nth(1).is_some_and(|policy| has(HASHES, policy)) => {
+            "lb_policy"
+                if text
+                    .split(' ')
+                    .nth(1)
+                    .is_some_and(|policy| has(HASHES, policy)) =>
+            {
                 own.push((*line, "lb_policy uri_hash".to_owned()));
             }
             name if has(KEPT, name) => own.push((*line, text.clone())),

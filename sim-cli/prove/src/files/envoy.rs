@@ -42,22 +42,38 @@ const HEAD: &str = r#"static_resources:
 pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
     let head = HEAD.replace("HOST", &places.balancer.ip().to_string());
-    copied.add(0, &head.replace("PORT", &places.balancer.port().to_string()));
+    copied.add(
+        0,
+        &head.replace("PORT", &places.balancer.port().to_string()),
+    );
     read(file.text, |documents| {
         let with = |key: &str| -> Vec<Node<'_>> {
-            documents.iter().flat_map(|document| document.with(&[key])).collect()
+            documents
+                .iter()
+                .flat_map(|document| document.with(&[key]))
+                .collect()
         };
         let name = &file.fleet.name;
-        let route = with("route.cluster").into_iter().filter_map(|own| own.get("route"));
+        let route = with("route.cluster")
+            .into_iter()
+            .filter_map(|own| own.get("route"));
         let route = { route }.find(|route| route.text_of("cluster") == name);
-        let cluster = with("name").into_iter().find(|own| own.line() == file.fleet.line);
+        let cluster = with("name")
+            .into_iter()
+            .find(|own| own.line() == file.fleet.line);
         let own = entries(&mut copied, route, OF_ROUTE, &WITHOUT);
         copied.replace(own, &places.added("route"), "                  ");
         copied.add(0, "  clusters:\n  - name: fleet\n    type: STATIC");
         let mut own = entries(&mut copied, cluster, OF_CLUSTER, &WITHOUT);
-        let checks = cluster.into_iter().flat_map(|own| own.items("health_checks")).map(check);
+        let checks = cluster
+            .into_iter()
+            .flat_map(|own| own.items("health_checks"))
+            .map(check);
         let checks = checks.collect::<Result<Vec<_>, _>>()?.join(", ");
-        for (_, text) in own.iter_mut().filter(|(_, text)| text.starts_with("health")) {
+        for (_, text) in own
+            .iter_mut()
+            .filter(|(_, text)| text.starts_with("health"))
+        {
             *text = format!("health_checks: [{checks}]");
         }
         copied.replace(own, &places.added("cluster"), "    ");
@@ -66,12 +82,18 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     copied
         .left_out
         .retain(|name| !["name", "type", "load_assignment", "cluster"].contains(&&**name));
-    copied.add(0, "    load_assignment:\n      cluster_name: fleet\n      endpoints:");
+    copied.add(
+        0,
+        "    load_assignment:\n      cluster_name: fleet\n      endpoints:",
+    );
     let mut before = "";
     for (own, server) in places.emulated(&file.fleet.servers) {
         let priority = said(server, "priority").unwrap_or("0");
         if std::mem::replace(&mut before, priority) != priority {
-            copied.add(0, &format!("      - priority: {priority}\n        lb_endpoints:"));
+            copied.add(
+                0,
+                &format!("      - priority: {priority}\n        lb_endpoints:"),
+            );
         }
         let (host, port) = (own.ip(), own.port());
         let address = format!("{{socket_address: {{address: {host}, port_value: {port}}}}}");
@@ -100,7 +122,9 @@ fn check(check: Node<'_>) -> Result<String, String> {
             check.line()
         ));
     }
-    let interval = check.get("interval").map_or_else(|| "1s".to_owned(), |own| own.flow(&[]));
+    let interval = check
+        .get("interval")
+        .map_or_else(|| "1s".to_owned(), |own| own.flow(&[]));
     let own = check.flow(&[&WITHOUT[..], &["no_traffic_interval"]].concat());
     Ok(own.replacen('{', &format!("{{no_traffic_interval: {interval}, "), 1))
 }

@@ -26,7 +26,11 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     copied.add(0, &format!("listen fleet\n  bind {}", places.balancer));
     let raw: Vec<&str> = file.text.lines().collect();
     // What is global counts for the whole process, which is another one here.
-    let own = file.fleet.directives.iter().filter(|own| !own.text.starts_with("global "));
+    let own = file
+        .fleet
+        .directives
+        .iter()
+        .filter(|own| !own.text.starts_with("global "));
     let mut lines: Vec<usize> = own.map(|own| own.line).collect();
     lines.dedup();
     for line in lines {
@@ -57,8 +61,15 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     }
     let servers = file.fleet.servers.iter().flat_map(|server| {
         let options = options(&own_words(server), &mut copied);
-        let is_off = server.directives.iter().any(|own| own.text.starts_with("server disabled"));
-        let count = if is_off || options.contains("weight 0") { 0 } else { server.count };
+        let is_off = server
+            .directives
+            .iter()
+            .any(|own| own.text.starts_with("server disabled"));
+        let count = if is_off || options.contains("weight 0") {
+            0
+        } else {
+            server.count
+        };
         let line = server.directives.last().map_or(0, |own| own.line);
         repeat_n((line, options), count as usize)
     });
@@ -79,7 +90,10 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
 /// The words behind its address, or else those of `default-server`. Each directive begins with the next one.
 fn own_words(server: &Server) -> Vec<&str> {
     let line = server.directives.last().map(|own| own.line);
-    let own = server.directives.iter().filter(|own| Some(own.line) == line);
+    let own = server
+        .directives
+        .iter()
+        .filter(|own| Some(own.line) == line);
     own.filter_map(|own| own.text.split(' ').nth(1)).collect()
 }
 

@@ -112,7 +112,9 @@ impl Copied {
 
     /// Statements of the file, and others that take the place of those with the same first word.
     fn replace(&mut self, own: Vec<(usize, String)>, added: &[&str], indent: &str) {
-        let kept = own.iter().filter(|(_, old)| added.iter().all(|new| first(new) != first(old)));
+        let kept = own
+            .iter()
+            .filter(|(_, old)| added.iter().all(|new| first(new) != first(old)));
         for (line, text) in kept.map(|(line, text)| (*line, &**text)) {
             self.add(line, &format!("{indent}{text}"));
         }
@@ -132,11 +134,17 @@ impl Places<'_> {
     /// Each server with the one in the file that stands for it.
     fn emulated<'f, T>(&self, of_file: &'f [T]) -> impl Iterator<Item = (&SocketAddrV4, &'f T)> {
         let count = self.servers.len();
-        (0..).zip(self.servers).map(move |(i, own)| (own, &of_file[i * of_file.len() / count]))
+        (0..)
+            .zip(self.servers)
+            .map(move |(i, own)| (own, &of_file[i * of_file.len() / count]))
     }
 
     fn added(&self, place: &str) -> Vec<&str> {
-        self.lines.iter().filter(|own| own.place == place).map(|own| &*own.text).collect()
+        self.lines
+            .iter()
+            .filter(|own| own.place == place)
+            .map(|own| &*own.text)
+            .collect()
     }
 }
 
@@ -147,8 +155,10 @@ fn first(text: &str) -> &str {
 
 /// What the file says of a server: its `weight`.
 fn said<'s>(server: &'s Server, key: &str) -> Option<&'s str> {
-    let mut told =
-        server.directives.iter().filter_map(|own| rest(&own.text, &format!("server.{key}")));
+    let mut told = server
+        .directives
+        .iter()
+        .filter_map(|own| rest(&own.text, &format!("server.{key}")));
     told.next()
 }
 
@@ -170,7 +180,9 @@ fn entries(
         copied.leave_out(key);
     }
     let text = |(key, value): (&str, Node<'_>)| format!("{key}: {}", value.flow(without));
-    kept.into_iter().map(|entry| (entry.1.line(), text(entry))).collect()
+    kept.into_iter()
+        .map(|entry| (entry.1.line(), text(entry)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -39,11 +39,17 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     }
     let options = places.added("server");
     let mut servers = Vec::new();
-    for own in file.fleet.servers.iter().filter_map(|server| server.directives.first()) {
+    for own in file
+        .fleet
+        .servers
+        .iter()
+        .filter_map(|server| server.directives.first())
+    {
         let words: Vec<&str> = own.text.split(' ').skip(2).collect();
         if !words.contains(&"down") {
-            let (mut kept, others): (Vec<&str>, Vec<&str>) =
-                words.into_iter().partition(|word| has(OF_SERVER, first(word)));
+            let (mut kept, others): (Vec<&str>, Vec<&str>) = words
+                .into_iter()
+                .partition(|word| has(OF_SERVER, first(word)));
             for word in others {
                 copied.leave_out(first(word));
             }

@@ -46,8 +46,14 @@ const SAMPLES: [(&str, &str, &str, &str); 5] = [
 /// The fleet of a sample, and the lines.
 fn sample((text, place, lines): (&str, &str, &str)) -> (Fleet, Vec<Line>) {
     let fleets = read(text).expect("a proxy").expect("no error");
-    let line = |text: &str| Line { place: place.to_owned(), text: text.to_owned() };
-    (chosen(&fleets, Some("app")).expect("a fleet").clone(), lines.lines().map(line).collect())
+    let line = |text: &str| Line {
+        place: place.to_owned(),
+        text: text.to_owned(),
+    };
+    (
+        chosen(&fleets, Some("app")).expect("a fleet").clone(),
+        lines.lines().map(line).collect(),
+    )
 }
 
 #[test]
@@ -59,12 +65,21 @@ fn copies_have_one_fleet() {
             servers: &[1, 2, 3].map(|i| SocketAddrV4::new([127, 77, 0, i].into(), 8000)),
             lines: &lines,
         };
-        let copied = (system(name).expect(name).copy)(File { text, fleet: &fleet }, &places);
+        let copied = (system(name).expect(name).copy)(
+            File {
+                text,
+                fleet: &fleet,
+            },
+            &places,
+        );
         let copied = copied.expect("no error");
         let lines = copied.text.lines().zip(&copied.lines);
         let lines = lines.map(|(text, line)| format!("{line:3} {text}\n"));
-        let shown =
-            format!("{}left out: {}", lines.collect::<String>(), copied.left_out.join(", "));
+        let shown = format!(
+            "{}left out: {}",
+            lines.collect::<String>(),
+            copied.left_out.join(", ")
+        );
         insta::assert_snapshot!(name, shown);
     }
 }
@@ -92,7 +107,10 @@ fn proxies_do_as_simulated() {
             programs: &[Program {
                 system: system(name).expect(name),
                 path: None,
-                file: File { text, fleet: &fleet },
+                file: File {
+                    text,
+                    fleet: &fleet,
+                },
             }],
             trials: trials.into(),
             stop: &AtomicBool::new(false),

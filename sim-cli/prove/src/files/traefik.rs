@@ -17,18 +17,31 @@ providers: {file: {filename: dynamic.yaml, watch: false}}";
 
 pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
-    copied.add(0, &format!("{HEAD}\nentryPoints: {{web: {{address: '{}'}}}}", places.balancer));
+    copied.add(
+        0,
+        &format!(
+            "{HEAD}\nentryPoints: {{web: {{address: '{}'}}}}",
+            places.balancer
+        ),
+    );
     read(file.text, |documents| {
         let get = |path: String| documents.iter().find_map(|document| document.get(&path));
         let name = &*file.fleet.name;
         let service = get(format!("http.services.{name}.loadBalancer"));
-        let mut routers = documents.iter().flat_map(|document| document.entries("http.routers"));
+        let mut routers = documents
+            .iter()
+            .flat_map(|document| document.entries("http.routers"));
         let router =
             routers.find(|(_, own)| own.text_of("service").split('@').next() == Some(name));
-        let around = router.into_iter().flat_map(|(_, own)| own.items("middlewares"));
+        let around = router
+            .into_iter()
+            .flat_map(|(_, own)| own.items("middlewares"));
         let around = around.filter_map(|own| get(format!("http.middlewares.{}", own.text())));
         let around: Vec<Node<'_>> = around.collect();
-        let retry = around.iter().copied().find(|own| own.get("retry").is_some());
+        let retry = around
+            .iter()
+            .copied()
+            .find(|own| own.get("retry").is_some());
         let transport = service.map_or("", |service| service.text_of("serversTransport"));
         let transport = get(format!("http.serversTransports.{transport}"));
         copied.add(
@@ -36,8 +49,18 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             "http:\n  routers:\n    all:\n      rule: PathPrefix(`/`)\n      service: fleet",
         );
         let parts = [
-            ("middleware", retry, "retry", "      middlewares: [own]\n  middlewares:\n    own:"),
-            ("transport", transport, OF_TRANSPORT, "  serversTransports:\n    own:"),
+            (
+                "middleware",
+                retry,
+                "retry",
+                "      middlewares: [own]\n  middlewares:\n    own:",
+            ),
+            (
+                "transport",
+                transport,
+                OF_TRANSPORT,
+                "  serversTransports:\n    own:",
+            ),
         ];
         let mut has_transport = false;
         for (place, table, kept, head) in parts {

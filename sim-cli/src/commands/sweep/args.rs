@@ -57,9 +57,11 @@ fn parse_shard(text: &str) -> Result<Shard, String> {
     let (index, count) = text.split_once('/').unwrap_or_default();
     let shard = index.trim().parse().ok().zip(count.trim().parse().ok());
     let shard = shard.map(|(index, count)| Shard { index, count });
-    shard.filter(|shard| shard.index < shard.count).ok_or_else(|| {
-        "write the number of the shard, from 0, and how many there are: 3/20".to_owned()
-    })
+    shard
+        .filter(|shard| shard.index < shard.count)
+        .ok_or_else(|| {
+            "write the number of the shard, from 0, and how many there are: 3/20".to_owned()
+        })
 }
 
 #[cfg(test)]
@@ -68,11 +70,19 @@ mod tests {
 
     #[test]
     fn shards_are_counted_from_zero() {
-        for (text, expected) in
-            [("3/20", Some((3, 20))), ("20/20", None), ("3", None), ("a/b", None), ("", None)]
-        {
+        for (text, expected) in [
+            ("3/20", Some((3, 20))),
+            ("20/20", None),
+            ("3", None),
+            ("a/b", None),
+            ("", None),
+        ] {
             let shard = parse_shard(text).ok();
-            assert_eq!(shard.map(|Shard { index, count }| (index, count)), expected, "{text}");
+            assert_eq!(
+                shard.map(|Shard { index, count }| (index, count)),
+                expected,
+                "{text}"
+            );
         }
     }
 }

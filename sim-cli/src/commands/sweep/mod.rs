@@ -22,15 +22,24 @@ use crate::simulate::{failed, planned_sweep, simulate};
 use crate::terminal::{self, say};
 
 pub fn sweep(args: &SweepArgs) -> Result<ExitCode, Failure> {
-    let SweepArgs { file, json, quiet, .. } = args;
+    let SweepArgs {
+        file, json, quiet, ..
+    } = args;
     args.html.as_deref().map_or(Ok(()), report::check)?;
     let overrides = args::overrides(&args.set, args.seed, args.replications);
     let plan = planned_sweep(file, &read(file)?, &overrides)?;
-    let out = args.out.clone().unwrap_or_else(|| Path::new("out").join(&plan.file.name));
+    let out = args
+        .out
+        .clone()
+        .unwrap_or_else(|| Path::new("out").join(&plan.file.name));
     let executor = Executor::new(args.jobs.map(|jobs| jobs as usize));
     let (shard, traces) = (args.shard.unwrap_or(Shard::WHOLE), lbsim_answers::traces());
     let open = |config: &TraceConfig| traces.open(&plan.beside(&config.file), config);
-    let task = Task { shard, folder: Some(&out), ..Task::whole(&plan, &executor, &open) };
+    let task = Task {
+        shard,
+        folder: Some(&out),
+        ..Task::whole(&plan, &executor, &open)
+    };
     let runs = simulate(&task, *quiet || *json)?;
     for trace in traces.skipped().iter().filter(|trace| trace.left_out() > 0) {
         say(format_args!("warning: trace {trace}"));
@@ -41,7 +50,14 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, Failure> {
         let results = runs.results(&plan);
         folder::write(&out, &results, &runs, Map::new()).map_err(failed)?;
         if let Some(html) = &args.html {
-            report::write(html, &results, "", judge_of(&results, &results.metrics), None, None)?;
+            report::write(
+                html,
+                &results,
+                "",
+                judge_of(&results, &results.metrics),
+                None,
+                None,
+            )?;
         }
         match (json, quiet) {
             (true, _) => summary::json(&results, &out),

@@ -29,11 +29,15 @@ const FAILURES_MAX: usize = 5;
 pub fn print_failures(plan: &Plan, runs: &Runs) {
     for (point, replication, error) in runs.failures(plan).take(FAILURES_MAX) {
         let point = plan.describe(point);
-        say(format_args!("failed: {point}, replication {replication}: {error}"));
+        say(format_args!(
+            "failed: {point}, replication {replication}: {error}"
+        ));
     }
     let more = runs.failures(plan).count().saturating_sub(FAILURES_MAX);
     if more > 0 {
-        say(format_args!("failed: {more} more; column `error` of runs.csv has them all"));
+        say(format_args!(
+            "failed: {more} more; column `error` of runs.csv has them all"
+        ));
     }
 }
 
@@ -42,24 +46,45 @@ fn metrics(results: &Results) -> Vec<&'static Metric> {
     if !results.metrics.is_empty() {
         return results.metrics.clone();
     }
-    let about = results.points.iter().take(1).flat_map(|p| metrics::of_features(&p.scenario));
-    DEFAULT.iter().filter_map(|name| metric(name)).chain(about).collect()
+    let about = results
+        .points
+        .iter()
+        .take(1)
+        .flat_map(|p| metrics::of_features(&p.scenario));
+    DEFAULT
+        .iter()
+        .filter_map(|name| metric(name))
+        .chain(about)
+        .collect()
 }
 
 /// A value of an axis as the table shows it: its number if it is long.
 fn cell(plan: &Plan, key: &str, text: &str) -> String {
-    let number = plan.file.keys().find(|axis| axis.key == key).and_then(|axis| {
-        axis.texts.iter().position(|known| known == text).filter(|_| text.len() > CELL_MAX)
-    });
+    let number = plan
+        .file
+        .keys()
+        .find(|axis| axis.key == key)
+        .and_then(|axis| {
+            axis.texts
+                .iter()
+                .position(|known| known == text)
+                .filter(|_| text.len() > CELL_MAX)
+        });
     number.map_or_else(|| text.to_owned(), |number| format!("#{}", number + 1))
 }
 
 /// What the numbers in place of long values stand for.
 fn legend(plan: &Plan) -> String {
-    let long = plan.file.keys().filter(|axis| axis.key != POLICY).flat_map(|axis| {
-        let texts = (1..).zip(&axis.texts).filter(|(_, text)| text.len() > CELL_MAX);
-        texts.map(|(number, text)| format!("{} #{number}: {text}\n", axis.key))
-    });
+    let long = plan
+        .file
+        .keys()
+        .filter(|axis| axis.key != POLICY)
+        .flat_map(|axis| {
+            let texts = (1..)
+                .zip(&axis.texts)
+                .filter(|(_, text)| text.len() > CELL_MAX);
+            texts.map(|(number, text)| format!("{} #{number}: {text}\n", axis.key))
+        });
     long.collect::<Vec<_>>().concat()
 }
 
@@ -68,7 +93,12 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
     let metrics = metrics(results);
     let narrower = (1..=metrics.len()).rev();
     let narrower = narrower.map(|count| (count, points(results, plan, &metrics[..count])));
-    let width = |table: &Table| table.lines().map(|line| line.trim_end().chars().count()).max();
+    let width = |table: &Table| {
+        table
+            .lines()
+            .map(|line| line.trim_end().chars().count())
+            .max()
+    };
     let mut fitting = narrower.filter(|(count, table)| {
         let room = table.width().map_or(WIDTH, usize::from);
         *count == 1 || width(table).is_none_or(|width| width <= room)
@@ -88,13 +118,22 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
         let _ = writeln!(text, "... and {} more in points.csv", total - ROWS_MAX);
     }
     if count < metrics.len() {
-        let left_out = metrics[count..].iter().map(|metric| metric.name).collect::<Vec<_>>();
-        let _ = writeln!(text, "no room here, but in points.csv: {}", left_out.join(", "));
+        let left_out = metrics[count..]
+            .iter()
+            .map(|metric| metric.name)
+            .collect::<Vec<_>>();
+        let _ = writeln!(
+            text,
+            "no room here, but in points.csv: {}",
+            left_out.join(", ")
+        );
     }
     let failed = results.failed();
     if failed > 0 {
-        let _ =
-            writeln!(text, "\n{failed} of {runs} runs failed: column `error` of runs.csv says why");
+        let _ = writeln!(
+            text,
+            "\n{failed} of {runs} runs failed: column `error` of runs.csv says why"
+        );
     }
     let by = key(results, None).unwrap_or(POLICY);
     if let Ok(best) = compare(results, by, judge_of(results, &results.metrics)) {
@@ -107,17 +146,32 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
 fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
     // Axes with more than one value.
     let varied = |axis: &usize| {
-        plan.file.keys().any(|key| key.key == results.axes[*axis] && key.values.len() > 1)
+        plan.file
+            .keys()
+            .any(|key| key.key == results.axes[*axis] && key.values.len() > 1)
     };
     let axes: Vec<usize> = (0..results.axes.len()).filter(varied).collect();
     let rows = results.points.iter().take(ROWS_MAX).map(|point| {
-        let row = axes.iter().map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
-        let figures = metrics.iter().map(|m| number::if_known(point.estimate(m.name), m.unit));
-        row.chain([point.policy.clone()]).chain(figures).chain([remark(point)])
+        let row = axes
+            .iter()
+            .map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
+        let figures = metrics
+            .iter()
+            .map(|m| number::if_known(point.estimate(m.name), m.unit));
+        row.chain([point.policy.clone()])
+            .chain(figures)
+            .chain([remark(point)])
     });
     let mut table = table(rows, axes.len() + 1..axes.len() + 1 + metrics.len());
-    let header = axes.iter().map(|axis| results.axes[*axis].as_str()).chain([POLICY]);
-    table.set_header(header.chain(metrics.iter().map(|metric| metric.name)).chain([""]));
+    let header = axes
+        .iter()
+        .map(|axis| results.axes[*axis].as_str())
+        .chain([POLICY]);
+    table.set_header(
+        header
+            .chain(metrics.iter().map(|metric| metric.name))
+            .chain([""]),
+    );
     table
 }
 
@@ -125,7 +179,11 @@ fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
 pub fn json(results: &Results, out: &Path) -> String {
     let asked = results.reported();
     let point = |(number, point): (usize, &Point)| {
-        let axes = results.axes.iter().cloned().zip(point.values.iter().cloned().map(Value::from));
+        let axes = results
+            .axes
+            .iter()
+            .cloned()
+            .zip(point.values.iter().cloned().map(Value::from));
         let mut object = point_json(point, &asked);
         object["point"] = number.into();
         object["axes"] = axes.collect::<Map<String, Value>>().into();
@@ -148,6 +206,8 @@ fn remark(point: &Point) -> String {
     let status = if status == "stable" { "" } else { &status };
     match point.failed() as u64 {
         0 => status.to_owned(),
-        failed => format!("{} failed {status}", number::counted(failed, "run")).trim().to_owned(),
+        failed => format!("{} failed {status}", number::counted(failed, "run"))
+            .trim()
+            .to_owned(),
     }
 }

@@ -1,7 +1,7 @@
 //! Statistics of several replications: confidence intervals, paired differences, imbalance.
 
-pub mod target; // how many replications are enough
-pub mod ranking; // which alternative is best
+pub mod ranking;
+pub mod target; // how many replications are enough // which alternative is best
 
 /// Confidence of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
@@ -32,7 +32,11 @@ pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
     let mean = values.iter().sum::<f64>() / n;
     let half_width =
         variance(values).map(|variance| student_t(degrees, confidence) * (variance / n).sqrt());
-    Some(Interval { mean, half_width, is_lower_bound: false })
+    Some(Interval {
+        mean,
+        half_width,
+        is_lower_bound: false,
+    })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -58,7 +62,10 @@ pub fn paired_difference(
         let paired = variance(&differences)?;
         (paired > 0.0).then_some((variance(values)? + variance(baseline)?) / paired)
     };
-    Some(PairedDifference { interval, variance_reduction: reduction() })
+    Some(PairedDifference {
+        interval,
+        variance_reduction: reduction(),
+    })
 }
 
 /// The values of the replications that both have. Replications ascend.
@@ -74,7 +81,12 @@ pub fn pairs(values: &[(u32, f64)], baseline: &[(u32, f64)]) -> (Vec<f64>, Vec<f
 fn variance(values: &[f64]) -> Option<f64> {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;
-    let squares = || values.iter().map(|value| (value - mean) * (value - mean)).sum::<f64>();
+    let squares = || {
+        values
+            .iter()
+            .map(|value| (value - mean) * (value - mean))
+            .sum::<f64>()
+    };
     (values.len() > 1).then(|| squares() / (n - 1.0))
 }
 
@@ -85,7 +97,10 @@ fn variance(values: &[f64]) -> Option<f64> {
 /// (Abramowitz and Stegun 26.7.3 and 26.7.4). Bisection finds the angle. O(degrees).
 pub fn student_t(degrees: u32, confidence: f64) -> f64 {
     assert!(degrees >= 1, "no spread is known from a single value");
-    assert!(0.0 < confidence && confidence < 1.0, "confidence {confidence} is not in (0, 1)");
+    assert!(
+        0.0 < confidence && confidence < 1.0,
+        "confidence {confidence} is not in (0, 1)"
+    );
     let (mut low, mut high) = (0.0, std::f64::consts::FRAC_PI_2);
     loop {
         let theta = f64::midpoint(low, high);
@@ -114,7 +129,11 @@ fn central_probability(degrees: u32, theta: f64) -> f64 {
         term *= cos * cos * f64::from(power + 1) / f64::from(power + 2);
         power += 2;
     }
-    if odd { std::f64::consts::FRAC_2_PI * (theta + sin * sum) } else { sin * sum }
+    if odd {
+        std::f64::consts::FRAC_2_PI * (theta + sin * sum)
+    } else {
+        sin * sum
+    }
 }
 
 /// The Gini coefficient of non-negative values: 0 if all are equal, near 1 if one has all. `None` without values, or if
@@ -125,8 +144,10 @@ pub fn gini(values: &[f64]) -> Option<f64> {
     let n = sorted.len() as f64;
     let total: f64 = sorted.iter().sum();
     // Sen's form: sum over ranks i = 1..n of (2 i - n - 1) x_i, over n sum x_i.
-    let weighted: f64 =
-        (1u32..).zip(&sorted).map(|(rank, x)| (2.0 * f64::from(rank) - n - 1.0) * x).sum();
+    let weighted: f64 = (1u32..)
+        .zip(&sorted)
+        .map(|(rank, x)| (2.0 * f64::from(rank) - n - 1.0) * x)
+        .sum();
     (total > 0.0).then(|| weighted / (n * total))
 }
 
@@ -151,7 +172,10 @@ mod tests {
             (1_000_000, 0.95, 1.960),
         ] {
             let ours = student_t(degrees, confidence);
-            assert!((ours - t).abs() < 5.01e-4, "{degrees} degrees, {confidence}: {ours}");
+            assert!(
+                (ours - t).abs() < 5.01e-4,
+                "{degrees} degrees, {confidence}: {ours}"
+            );
         }
     }
 
@@ -159,7 +183,11 @@ mod tests {
     fn the_spread_of_one_value_is_unknown() {
         assert_eq!(mean_interval(&[], 0.95), None);
         for (values, half_width) in [(&[7.0][..], None), (&[7.0, 7.0], Some(0.0))] {
-            let expected = Interval { mean: 7.0, half_width, is_lower_bound: false };
+            let expected = Interval {
+                mean: 7.0,
+                half_width,
+                is_lower_bound: false,
+            };
             assert_eq!(mean_interval(values, 0.95), Some(expected));
         }
     }
@@ -173,7 +201,10 @@ mod tests {
             (&[1.0], &[3.0], -2.0, None),
         ] {
             let paired = paired_difference(values, baseline, 0.95).expect("pairs");
-            assert_eq!((paired.interval.mean, paired.variance_reduction), (mean, reduction));
+            assert_eq!(
+                (paired.interval.mean, paired.variance_reduction),
+                (mean, reduction)
+            );
         }
     }
 
@@ -186,7 +217,11 @@ mod tests {
             (&[0.0, 8.0, 0.0, 0.0], (Some(0.75), Some(4.0))),
             (&[3.0, 1.0], (Some(0.25), Some(1.5))),
         ] {
-            assert_eq!((gini(shares), max_over_mean(shares)), expected, "{shares:?}");
+            assert_eq!(
+                (gini(shares), max_over_mean(shares)),
+                expected,
+                "{shares:?}"
+            );
         }
     }
 }

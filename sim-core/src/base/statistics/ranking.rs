@@ -107,9 +107,16 @@ pub fn ranking(better: Direction, resolution: f64, candidates: &[Candidate]) -> 
             None | Some((_, None)) => Finding::TooFew,
             Some(_) => Finding::NoDifference,
         };
-        Rival { candidate, difference, finding }
+        Rival {
+            candidate,
+            difference,
+            finding,
+        }
     };
-    Some(Ranking { best, rivals: others.iter().map(rival).collect() })
+    Some(Ranking {
+        best,
+        rivals: others.iter().map(rival).collect(),
+    })
 }
 
 #[cfg(test)]
@@ -120,36 +127,63 @@ mod tests {
 
     fn candidate(values: &[f64]) -> Candidate {
         let values = (0..).zip(values.iter().copied()).collect();
-        Candidate { values, is_ranked: true, may_lead: true }
+        Candidate {
+            values,
+            is_ranked: true,
+            may_lead: true,
+        }
     }
 
     fn findings(ranking: &Ranking) -> Vec<(usize, Finding)> {
-        ranking.rivals.iter().map(|rival| (rival.candidate, rival.finding)).collect()
+        ranking
+            .rivals
+            .iter()
+            .map(|rival| (rival.candidate, rival.finding))
+            .collect()
     }
 
     #[test]
     fn the_best_is_first_and_the_others_follow_by_mean() {
-        let candidates =
-            [&[30.0, 31.0, 30.5][..], &[10.0, 11.0, 10.4], &[9.9, 11.2, 10.3]].map(candidate);
+        let candidates = [
+            &[30.0, 31.0, 30.5][..],
+            &[10.0, 11.0, 10.4],
+            &[9.9, 11.2, 10.3],
+        ]
+        .map(candidate);
         let less = ranking(Direction::Less, 0.0, &candidates).expect("ranked ones");
         assert_eq!(less.best, 1, "of equal means the first");
-        assert_eq!(findings(&less), [(2, Finding::NoDifference), (0, Finding::Worse)]);
+        assert_eq!(
+            findings(&less),
+            [(2, Finding::NoDifference), (0, Finding::Worse)]
+        );
         let more = ranking(Direction::More, 0.0, &candidates).expect("ranked ones");
         assert_eq!((more.best, more.rivals[0].finding), (0, Finding::Worse));
     }
 
     #[test]
     fn only_steady_results_of_common_replications_are_compared() {
-        let unsteady = Candidate { is_ranked: false, ..candidate(&[1.0, 1.0]) };
+        let unsteady = Candidate {
+            is_ranked: false,
+            ..candidate(&[1.0, 1.0])
+        };
         let found = ranking(
             Direction::Less,
             0.0,
             &[unsteady.clone(), candidate(&[5.0, 5.0]), candidate(&[])],
         );
-        assert_eq!(found, Some(Ranking { best: 1, rivals: Vec::new() }));
+        assert_eq!(
+            found,
+            Some(Ranking {
+                best: 1,
+                rivals: Vec::new()
+            })
+        );
         assert_eq!(ranking(Direction::Less, 0.0, &[unsteady]), None);
 
-        let of = |values: &[(u32, f64)]| Candidate { values: values.to_vec(), ..candidate(&[]) };
+        let of = |values: &[(u32, f64)]| Candidate {
+            values: values.to_vec(),
+            ..candidate(&[])
+        };
         let best = of(&[(0, 1.0), (2, 3.0), (3, 5.0)]);
         let against =
             |rival| ranking(Direction::Less, 0.0, &[best.clone(), rival]).expect("ranked ones");
@@ -172,7 +206,10 @@ mod tests {
 
     #[test]
     fn who_pays_elsewhere_never_leads() {
-        let costly = |values| Candidate { may_lead: false, ..candidate(values) };
+        let costly = |values| Candidate {
+            may_lead: false,
+            ..candidate(values)
+        };
         let candidates = [
             costly(&[8.0, 8.1]),
             candidate(&[10.0, 10.1]),
@@ -181,8 +218,12 @@ mod tests {
             costly(&[9.0]),
         ];
         let found = ranking(Direction::Less, 0.0, &candidates).expect("one may lead");
-        let expected =
-            [(0, Finding::Costly), (4, Finding::Costly), (2, Finding::Costly), (3, Finding::Worse)];
+        let expected = [
+            (0, Finding::Costly),
+            (4, Finding::Costly),
+            (2, Finding::Costly),
+            (3, Finding::Worse),
+        ];
         assert_eq!((found.best, findings(&found)), (1, expected.to_vec()));
         assert_eq!(ranking(Direction::Less, 0.0, &[costly(&[1.0, 1.0])]), None);
     }

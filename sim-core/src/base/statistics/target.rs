@@ -61,7 +61,12 @@ impl Target {
     /// Whether the replications with these values are enough; fewer than two never are.
     pub fn is_met(&self, values: &[f64]) -> bool {
         let interval = mean_interval(values, CONFIDENCE);
-        let Some(Interval { mean, half_width: Some(half_width), .. }) = interval else {
+        let Some(Interval {
+            mean,
+            half_width: Some(half_width),
+            ..
+        }) = interval
+        else {
             return false;
         };
         let widest = match self.half_width {
@@ -95,7 +100,10 @@ mod tests {
             ("5%", &[0.0, 0.0], true),
         ] {
             let half_width = HalfWidth::parse(half_width).expect("a half-width");
-            let target = Target { metric: String::new(), half_width };
+            let target = Target {
+                metric: String::new(),
+                half_width,
+            };
             assert_eq!(target.is_met(values), met, "{half_width} {values:?}");
         }
     }
@@ -103,6 +111,10 @@ mod tests {
     #[test]
     fn counts_grow_by_half_up_to_the_cap() {
         assert_eq!(counts(1, 13).collect::<Vec<_>>(), [1, 2, 3, 4, 6, 9, 13]);
-        assert_eq!(counts(4, 2).collect::<Vec<_>>(), [4], "the least comes before the cap");
+        assert_eq!(
+            counts(4, 2).collect::<Vec<_>>(),
+            [4],
+            "the least comes before the cap"
+        );
     }
 }

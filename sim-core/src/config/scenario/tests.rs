@@ -47,8 +47,17 @@ fn with(text: &str, overrides: &[(&str, &str)]) -> Result<Scenario, Vec<ConfigEr
 fn a_key_of_the_whole_file_below_a_section_is_told_where_to_go() {
     let text = LEAST.replace("duration = \"10s\"\n", "") + "duration = \"10s\"\n";
     let errors = parse(&text).expect_err("it is in [workload]");
-    assert_eq!((errors.len(), &*errors[0].key), (1, "workload.duration"), "{errors:?}");
-    assert!(errors[0].fix.as_ref().is_some_and(|fix| fix.contains("above the first [section]")));
+    assert_eq!(
+        (errors.len(), &*errors[0].key),
+        (1, "workload.duration"),
+        "{errors:?}"
+    );
+    assert!(
+        errors[0]
+            .fix
+            .as_ref()
+            .is_some_and(|fix| fix.contains("above the first [section]"))
+    );
 }
 
 /// Runs `cases.toml`, whose head explains it.
@@ -56,12 +65,18 @@ fn a_key_of_the_whole_file_below_a_section_is_told_where_to_go() {
 fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
     let tables: BTreeMap<String, Vec<Vec<String>>> =
         toml::from_str(include_str!("cases.toml")).expect("rows of texts");
-    for (base, row) in tables.iter().flat_map(|(base, rows)| rows.iter().map(move |r| (base, r))) {
-        let base =
-            [("least", LEAST), ("rich", RICH), ("zones", ZONES)].iter().find(|b| b.0 == base);
+    for (base, row) in tables
+        .iter()
+        .flat_map(|(base, rows)| rows.iter().map(move |r| (base, r)))
+    {
+        let base = [("least", LEAST), ("rich", RICH), ("zones", ZONES)]
+            .iter()
+            .find(|b| b.0 == base);
         let base = base.expect("a scenario").1;
         let (expected, changes) = row.split_last().expect("an outcome");
-        let changes = changes.iter().map(|text| text.split_once(" = ").expect("key = value"));
+        let changes = changes
+            .iter()
+            .map(|text| text.split_once(" = ").expect("key = value"));
         let changes: Vec<_> = changes.collect();
         let errors = match with(base, &changes) {
             Ok(scenario) => {
@@ -84,14 +99,26 @@ fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
         // Other parts of the file depend on these.
         let is_alone = matches!(changes[0].0, "policy" | "servers" | "duration");
         assert!(errors.len() == 1 || is_alone, "{row:?}: {errors:#?}");
-        for ConfigError { key, origin, span, found, allowed, fix, .. } in &errors {
+        for ConfigError {
+            key,
+            origin,
+            span,
+            found,
+            allowed,
+            fix,
+            ..
+        } in &errors
+        {
             assert!(found.is_some() || fix.is_some(), "{row:?}: {errors:#?}");
             let own = changes.iter().find(|change| change.0 == key);
             let own = own.map(|(key, value)| Origin::Override(format!("{key}={value}")));
             let is_placed = own.is_none_or(|own| own == *origin && span.is_some());
             assert!(is_placed, "{row:?}: {errors:#?}");
             let is_cut = |allowed: &String| allowed.ends_with(", ") || allowed.contains(", ,");
-            assert!(!allowed.as_ref().is_some_and(is_cut), "{row:?}: {errors:#?}");
+            assert!(
+                !allowed.as_ref().is_some_and(is_cut),
+                "{row:?}: {errors:#?}"
+            );
         }
     }
 }
@@ -107,7 +134,11 @@ fn all_errors_of_a_file_come_at_once_and_in_order() {
         .replace("ties = \"id\"", "ties = \"ID\"");
     let errors = parse(&text).expect_err("six errors");
     let found = |error: &ConfigError| {
-        format!("{}: {}", error.key, &text[error.span.clone().expect("a place")])
+        format!(
+            "{}: {}",
+            error.key,
+            &text[error.span.clone().expect("a place")]
+        )
     };
     let expected = [
         "sed: sed",
@@ -124,20 +155,41 @@ fn all_errors_of_a_file_come_at_once_and_in_order() {
 #[test]
 fn unknown_metrics_are_errors() {
     let text = &format!("{RICH}[target]\nlatency_ms_p99 = \"5%\"\n");
-    let source =
-        |metrics| Source { text, overrides: &[], read: &files, metrics, check: None, custom: &[] };
-    assert!(source(Some(&["success_rate", "latency_ms_p99"])).parse().is_ok());
-    let errors = source(Some(&["success_rate", "latency_ms_p9999"])).parse().expect_err("unknown");
+    let source = |metrics| Source {
+        text,
+        overrides: &[],
+        read: &files,
+        metrics,
+        check: None,
+        custom: &[],
+    };
+    assert!(
+        source(Some(&["success_rate", "latency_ms_p99"]))
+            .parse()
+            .is_ok()
+    );
+    let errors = source(Some(&["success_rate", "latency_ms_p9999"]))
+        .parse()
+        .expect_err("unknown");
     let place = |error: &ConfigError| text[error.span.clone().expect("a place")].to_owned();
     let places: Vec<_> = errors.iter().map(place).collect();
     assert_eq!(places, ["\"two_choices.latency_ms_p99\"", "latency_ms_p99"]);
-    assert_eq!(errors[1].fix.as_deref(), Some("did you mean `latency_ms_p9999`?"));
+    assert_eq!(
+        errors[1].fix.as_deref(),
+        Some("did you mean `latency_ms_p9999`?")
+    );
 }
 
 #[test]
 fn real_systems_choose_their_rule_for_zones() {
-    let failover = ZoneRule::Failover { overprovisioning: 1.4 };
-    let ejecting = [("policy", "istio"), ("outlier_ejection", "{}"), ("zones", "own")];
+    let failover = ZoneRule::Failover {
+        overprovisioning: 1.4,
+    };
+    let ejecting = [
+        ("policy", "istio"),
+        ("outlier_ejection", "{}"),
+        ("zones", "own"),
+    ];
     for (changes, expected) in [
         (&[("policy", "kubernetes")][..], ZoneRule::All),
         (&ejecting[..1], ZoneRule::All),
@@ -145,7 +197,11 @@ fn real_systems_choose_their_rule_for_zones() {
         (&ejecting, ZoneRule::Own),
         (&[("policy.kubernetes.zones", "own")], ZoneRule::Own),
     ] {
-        assert_eq!(with(ZONES, changes).expect("possible").under(0).zones, expected, "{changes:?}");
+        assert_eq!(
+            with(ZONES, changes).expect("possible").under(0).zones,
+            expected,
+            "{changes:?}"
+        );
     }
 }
 
@@ -165,7 +221,10 @@ fn deep_nesting_is_survived() {
     assert!(with(LEAST, &[("x", &"[".repeat(10_000))]).is_err());
     assert!(with(LEAST, &[(&"x.".repeat(10_000), "1")]).is_err());
     for bad in ["", ".", "a..b", "a.\"b", "a.b.c.d.e.f.g.h.i.j.k.l.m"] {
-        assert_eq!(with(LEAST, &[(bad, "1")]).expect_err(bad)[0].problem, "not a key");
+        assert_eq!(
+            with(LEAST, &[(bad, "1")]).expect_err(bad)[0].problem,
+            "not a key"
+        );
     }
 }
 
@@ -174,7 +233,10 @@ fn too_many_groups_are_refused() {
     let mut scenario = parse(LEAST).expect("valid");
     scenario.servers = vec![scenario.servers[0].clone(); 65_537];
     let errors = scenario.validate().expect_err("too many");
-    assert!(errors.len() == 1 && errors[0].key == "servers", "{errors:#?}");
+    assert!(
+        errors.len() == 1 && errors[0].key == "servers",
+        "{errors:#?}"
+    );
 }
 
 proptest! {

@@ -149,8 +149,11 @@ impl GroupSetup {
         demand_is_service: bool,
         slow: Option<Slowdown>,
     ) -> Nanos {
-        let at_speed_1 =
-            if demand_is_service { demand as f64 } else { self.service.sample_ns(demand) };
+        let at_speed_1 = if demand_is_service {
+            demand as f64
+        } else {
+            self.service.sample_ns(demand)
+        };
         let healthy = at_speed_1 * self.inverse_speed;
         let service = match slow {
             None => healthy,
@@ -208,7 +211,9 @@ impl Setup {
             first: ids.start,
             count: ids.end - ids.start,
             capacity: group.capacity,
-            room: group.backlog.map_or(u32::MAX, |b| group.capacity.saturating_add(b)),
+            room: group
+                .backlog
+                .map_or(u32::MAX, |b| group.capacity.saturating_add(b)),
             service: group.service.sampler(),
             inverse_speed: 1.0 / group.speed,
             handshake_ns: group.handshake_ns.unwrap_or(0),
@@ -224,7 +229,11 @@ impl Setup {
         } else {
             Nanos::MAX / 2
         };
-        let by_server = || scenario.groups_by_id().flat_map(|(ids, group)| ids.map(move |_| group));
+        let by_server = || {
+            scenario
+                .groups_by_id()
+                .flat_map(|(ids, group)| ids.map(move |_| group))
+        };
         let memories = by_server().map(|group| group.conduct.memory.as_ref());
         let mut layout = stream(scenario.seed, replication, Purpose::Layout, 0);
         let plan = Plan::new(scenario, &ticks, replication, limit_ns);
@@ -236,17 +245,30 @@ impl Setup {
             configured: scenario.configured_count(),
             nodes: scenario.nodes.count,
             capacities: by_server().map(|group| group.capacity as u16).collect(),
-            limits: by_server().map(|group| group.limit.unwrap_or(group.capacity) as u16).collect(),
-            rooms: groups.iter().flat_map(|group| (0..group.count).map(|_| group.room)).collect(),
+            limits: by_server()
+                .map(|group| group.limit.unwrap_or(group.capacity) as u16)
+                .collect(),
+            rooms: groups
+                .iter()
+                .flat_map(|group| (0..group.count).map(|_| group.room))
+                .collect(),
             weights: by_server().map(|group| group.weight).collect(),
-            memories: memories.map(|memory| memory.map_or(u64::MAX, |own| own.size)).collect(),
+            memories: memories
+                .map(|memory| memory.map_or(u64::MAX, |own| own.size))
+                .collect(),
             parts: scenario.key_parts(),
-            prefill_ns: groups.first().and_then(GroupSetup::prefill_ns).unwrap_or_default(),
+            prefill_ns: groups
+                .first()
+                .and_then(GroupSetup::prefill_ns)
+                .unwrap_or_default(),
             sets: zones::sets(scenario, zones.as_ref()),
             zones,
             retry_on: scenario.workload.attempts.retries.on.clone(),
             has_subsets: scenario.subset.is_some(),
-            slow_start_ns: health.discovery.slow_start.map(|slow_start| slow_start.window_ns),
+            slow_start_ns: health
+                .discovery
+                .slow_start
+                .map(|slow_start| slow_start.window_ns),
             policy: scenario.policies[policy].plain().clone(),
             ticks,
             has_reports: scenario.heartbeat.is_on,
@@ -278,15 +300,24 @@ impl Setup {
             prefill_servers: scenario.prefill_servers,
             hashes_sessions: scenario.workload.hashes_sessions(),
             asks_for_keys: scenario.workload.asks_for_keys(),
-            keys: scenario.workload.keys.as_ref().map(|keys| keys.popularity.sampler()),
+            keys: scenario
+                .workload
+                .keys
+                .as_ref()
+                .map(|keys| keys.popularity.sampler()),
             has_memory: scenario.has_memory(),
             demand_is_service: scenario.workload.states_service() || scenario.nodes_state_work(),
             nodes_state_work: scenario.nodes_state_work(),
             kinds: work::kinds(scenario),
-            membership: scenario.membership.as_ref().map(|config| Rules::new(config, &ticks)),
+            membership: scenario
+                .membership
+                .as_ref()
+                .map(|config| Rules::new(config, &ticks)),
             nodes_talk: scenario.nodes_talk(),
             gossip: scenario.gossip.clone(),
-            heartbeat: scenario.heartbeat.or_polls(scenario.policies[policy].needs().poll_ns),
+            heartbeat: scenario
+                .heartbeat
+                .or_polls(scenario.policies[policy].needs().poll_ns),
             health: health.clone(),
             reports: scenario.reports,
             herd_quanta: (scenario.heartbeat.interval_ns / ticks.quantum_ns).max(1),
@@ -312,8 +343,15 @@ impl Setup {
         let hang_up = other.workload.attempts.can_cancel()
             || !other.plan.servers.is_empty()
             || other.can_break_down();
-        let callers = Some(Callers { count: other.servers, hang_up });
-        Self { callers, needs_general_loop: true, ..self }
+        let callers = Some(Callers {
+            count: other.servers,
+            hang_up,
+        });
+        Self {
+            callers,
+            needs_general_loop: true,
+            ..self
+        }
     }
 
     /// Whether the last measured request calls the control step that ends the run: answers of a language model take thousands of quanta.
@@ -323,19 +361,25 @@ impl Setup {
 
     /// Whether servers may crash of their load.
     pub fn can_break_down(&self) -> bool {
-        let mut conducts = self.groups.iter().filter_map(|group| group.conduct.as_ref());
+        let mut conducts = self
+            .groups
+            .iter()
+            .filter_map(|group| group.conduct.as_ref());
         conducts.any(|conduct| conduct.crash.is_some() || conduct.liveness.is_some())
     }
 
     /// Whether clients may use any load balancer. Otherwise each is a server that has its own.
     pub fn callers_share(&self) -> bool {
-        self.callers.is_none_or(|callers| self.fleet.nodes < callers.count)
+        self.callers
+            .is_none_or(|callers| self.fleet.nodes < callers.count)
     }
 
     /// The key of a call follows from its demand.
     pub fn key_of_call(&self, demand: u64) -> u64 {
         let stream = || stream(self.seed ^ demand, self.replication, Purpose::Keys, 0);
-        self.keys.as_ref().map_or(0, |keys| keys.draw(&mut stream()))
+        self.keys
+            .as_ref()
+            .map_or(0, |keys| keys.draw(&mut stream()))
     }
 
     /// Whether a load balancer and a server are in different zones.
@@ -390,13 +434,18 @@ impl Setup {
             return demand;
         }
         // Two of a million sessions may look the same.
-        let key = if self.asks_for_keys { key } else { mix(session.id()) >> 32 };
+        let key = if self.asks_for_keys {
+            key
+        } else {
+            mix(session.id()) >> 32
+        };
         let demand = key << 32 | demand >> 32;
         if self.parts.kinds.is_empty() {
             return demand;
         }
         let drawn = || work::drawn(&self.kinds, self.parts.conversation(demand));
-        self.parts.as_kind(demand, self.kind_of_client(client).unwrap_or_else(drawn))
+        self.parts
+            .as_kind(demand, self.kind_of_client(client).unwrap_or_else(drawn))
     }
 
     /// The demand of an attempt. `earlier`: attempts of the same request. The first one has that of the request, so
@@ -412,13 +461,19 @@ impl Setup {
             return request;
         }
         let other = mix(request ^ earlier as u64);
-        if self.has_memory { request & KEY_BITS | other & !KEY_BITS } else { other }
+        if self.has_memory {
+            request & KEY_BITS | other & !KEY_BITS
+        } else {
+            other
+        }
     }
 
     /// Whether an attempt that was sent at `sent_ns` has no connection until its `connect_timeout` ends it.
     pub fn is_connecting(&self, server: ServerId, sent_ns: Nanos) -> bool {
         self.workload.attempts.retries.connect_timeout_ns.is_some()
-            && self.plan.has_vanished(server.0, sent_ns / self.ticks.quantum_ns)
+            && self
+                .plan
+                .has_vanished(server.0, sent_ns / self.ticks.quantum_ns)
     }
 
     pub fn node_stream(&self, purpose: Purpose, node: NodeId) -> Stream {

@@ -22,14 +22,22 @@ pub struct KindSetup {
 
 pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
     let (mut shares_ppm, mut clients_end) = (0, 0_u32);
-    let kinds = scenario.closed_loops().enumerate().map(|(number, closed_loop)| {
-        let kind = scenario.requests.get(number);
-        shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
-        clients_end = clients_end.saturating_add(closed_loop.map_or(0, |own| own.clients));
-        let think = closed_loop.map(|own| own.think.sampler());
-        let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
-        KindSetup { shares_ppm, clients_end, think, service }
-    });
+    let kinds = scenario
+        .closed_loops()
+        .enumerate()
+        .map(|(number, closed_loop)| {
+            let kind = scenario.requests.get(number);
+            shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
+            clients_end = clients_end.saturating_add(closed_loop.map_or(0, |own| own.clients));
+            let think = closed_loop.map(|own| own.think.sampler());
+            let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
+            KindSetup {
+                shares_ppm,
+                clients_end,
+                think,
+                service,
+            }
+        });
     kinds.collect()
 }
 
@@ -46,10 +54,11 @@ impl Setup {
 
     /// The kind of a request with these demand bits: an index into `kinds`.
     pub fn kind_of(&self, demand: u64, client: Option<u32>) -> usize {
-        self.kind_of_client(client).unwrap_or_else(|| match self.parts.kinds.len() {
-            0 => drawn(&self.kinds, demand),
-            usual => self.parts.kind(demand).unwrap_or(usual),
-        })
+        self.kind_of_client(client)
+            .unwrap_or_else(|| match self.parts.kinds.len() {
+                0 => drawn(&self.kinds, demand),
+                usual => self.parts.kind(demand).unwrap_or(usual),
+            })
     }
 
     /// Of a client that sends only one kind.
@@ -83,7 +92,11 @@ impl Setup {
         let group = &self.groups[self.group_of(server)];
         let service = self.kinds[kind].service.as_ref().unwrap_or(&group.service);
         let is_stated = self.workload.states_service();
-        let own_ns = if is_stated { demand } else { service.sample_ns(demand) as Nanos };
+        let own_ns = if is_stated {
+            demand
+        } else {
+            service.sample_ns(demand) as Nanos
+        };
         own_ns.saturating_add(if opens { group.handshake_ns } else { 0 })
     }
 }

@@ -11,7 +11,9 @@ use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
 
 /// Whether a load balancer is absent at the start.
 pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
-    let first = changes.iter().find(|planned| (planned.first..planned.end).contains(&node));
+    let first = changes
+        .iter()
+        .find(|planned| (planned.first..planned.end).contains(&node));
     first.is_some_and(|planned| planned.change == NodeChange::Join)
 }
 
@@ -19,15 +21,21 @@ pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
 pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zones> {
     let names = scenario.zone_names();
     let numbers = |zones: Vec<&str>| -> Vec<u8> {
-        let number = |zone| names.iter().position(|name| *name == zone).unwrap_or_default() as u8;
+        let number = |zone| {
+            names
+                .iter()
+                .position(|name| *name == zone)
+                .unwrap_or_default() as u8
+        };
         zones.into_iter().map(number).collect()
     };
     if names.is_empty() {
         return None;
     }
     let of_nodes = numbers(scenario.node_zones());
-    let mut is_up: Vec<bool> =
-        (0..scenario.nodes.count).map(|node| !joins_later(changes, node)).collect();
+    let mut is_up: Vec<bool> = (0..scenario.nodes.count)
+        .map(|node| !joins_later(changes, node))
+        .collect();
     let count = |is_up: &[bool]| {
         let mut counts = vec![0; names.len()];
         for (&zone, _) in of_nodes.iter().zip(is_up).filter(|(_, is_up)| **is_up) {
@@ -57,11 +65,22 @@ pub fn nodes_of_callers(nodes: u32, own: Option<&Zones>, front: &Fleet) -> Vec<u
     let in_zone = |name: &String| {
         let is_there = |node: &u32| own.names[usize::from(own.of_nodes[*node as usize])] == *name;
         let near: Vec<u32> = (0..nodes).filter(is_there).collect();
-        if near.is_empty() { (0..nodes).collect() } else { near }
+        if near.is_empty() {
+            (0..nodes).collect()
+        } else {
+            near
+        }
     };
-    let by_zone = of_front.names.iter().map(|name| in_zone(name).into_iter().cycle());
+    let by_zone = of_front
+        .names
+        .iter()
+        .map(|name| in_zone(name).into_iter().cycle());
     let mut by_zone: Vec<_> = by_zone.collect();
-    let next = |&zone: &u8| by_zone[usize::from(zone)].next().expect("there is a load balancer");
+    let next = |&zone: &u8| {
+        by_zone[usize::from(zone)]
+            .next()
+            .expect("there is a load balancer")
+    };
     of_front.of_servers.iter().map(next).collect()
 }
 
@@ -69,18 +88,31 @@ pub fn nodes_of_callers(nodes: u32, own: Option<&Zones>, front: &Fleet) -> Vec<u
 pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
     if scenario.prefill_servers > 0 {
         let of = (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
-        return Some(ServerSets { of: of.collect(), rule: SetRule::Roles });
+        return Some(ServerSets {
+            of: of.collect(),
+            rule: SetRule::Roles,
+        });
     }
     if let Some(zones) = zones.filter(|_| scenario.zones != ZoneRule::All) {
         let rule = SetRule::Zones(scenario.zones.clone(), zones.clone());
-        return Some(ServerSets { of: zones.of_servers.clone(), rule });
+        return Some(ServerSets {
+            of: zones.of_servers.clone(),
+            rule,
+        });
     }
     let groups = scenario.groups_by_id();
     let of = groups.flat_map(|(ids, group)| ids.map(|_| group.priority as u8));
-    let PrioritiesConfig { overprovisioning, panic } = scenario.priorities;
-    scenario
-        .has_tiers()
-        .then(|| ServerSets { of: of.collect(), rule: SetRule::Tiers { overprovisioning, panic } })
+    let PrioritiesConfig {
+        overprovisioning,
+        panic,
+    } = scenario.priorities;
+    scenario.has_tiers().then(|| ServerSets {
+        of: of.collect(),
+        rule: SetRule::Tiers {
+            overprovisioning,
+            panic,
+        },
+    })
 }
 
 /// The delays of a link, whose ends may be in different zones.
@@ -99,8 +131,9 @@ pub fn split(scenario: &Scenario) -> Split {
     match (&nodes.shift, before) {
         (None, None) => Split::even(nodes.count),
         (None, Some(before)) => Split::uneven([before.clone(), before], Nanos::MAX),
-        (Some(shift), before) => {
-            Split::uneven([before.unwrap_or_else(even), weights(&shift.traffic)], shift.at_ns)
-        }
+        (Some(shift), before) => Split::uneven(
+            [before.unwrap_or_else(even), weights(&shift.traffic)],
+            shift.at_ns,
+        ),
     }
 }

@@ -88,8 +88,11 @@ impl EventLoop {
     /// Creates the event loop, and changes `setup.ticks` to the slot length of the timing wheels.
     /// A slot holds several requests, so a message can arrive in the slot in which it was sent.
     pub fn new(scenario: &Scenario, setup: &mut Setup) -> Self {
-        let arrivals =
-            if setup.needs_general_loop { ARRIVALS_PER_SLOT } else { ARRIVALS_PER_SLOT_FAST_PATH };
+        let arrivals = if setup.needs_general_loop {
+            ARRIVALS_PER_SLOT
+        } else {
+            ARRIVALS_PER_SLOT_FAST_PATH
+        };
         let slot_ns = (arrivals * 1e9 / scenario.arrivals_per_s()) as Nanos;
         setup.fleet.ticks = Ticks::new(slot_ns.clamp(1, TICK_NS_MAX), setup.ticks.quantum_ns);
         let min_delay_ns = scenario.engine.tick_ns;
@@ -99,7 +102,11 @@ impl EventLoop {
             next_slot: 0,
             min_delay_ns,
             // An overload crash triggers a control step, and no server may be past it by then.
-            lookahead_ns: if setup.can_break_down() { 0 } else { min_delay_ns },
+            lookahead_ns: if setup.can_break_down() {
+                0
+            } else {
+                min_delay_ns
+            },
             next_wakeup: (0, 0),
             calls: VecDeque::new(),
             freshness: Freshness::on_boundary(setup, 0),
@@ -109,10 +116,16 @@ impl EventLoop {
     /// Queues a request from the calling tier for `node`.
     pub fn push_call(&mut self, node: u32, call: Arrival) {
         let order = |call: &Arrival| (call.at_ns, call.session, call.demand);
-        if self.calls.back().is_none_or(|(last, _)| order(last) < order(&call)) {
+        if self
+            .calls
+            .back()
+            .is_none_or(|(last, _)| order(last) < order(&call))
+        {
             return self.calls.push_back((call, node));
         }
-        let position = self.calls.partition_point(|(other, _)| order(other) < order(&call));
+        let position = self
+            .calls
+            .partition_point(|(other, _)| order(other) < order(&call));
         self.calls.insert(position, (call, node));
     }
 
@@ -133,7 +146,11 @@ impl EventLoop {
     }
 }
 
-type ShardData = (&'static mut Servers, &'static mut Responses, &'static mut Heartbeats);
+type ShardData = (
+    &'static mut Servers,
+    &'static mut Responses,
+    &'static mut Heartbeats,
+);
 type RequestData = (
     &'static mut NextWakeup,
     &'static mut View,
@@ -248,7 +265,11 @@ impl<'w> EventLoopFleet<'w> {
         }
         let (quantum, serial) = (self.clock.quantum, &Parallelism::SINGLE_THREAD);
         if server_faults::is_needed(self.setup) {
-            let shards = (&mut *self.servers, &mut *self.responses, &mut *self.heartbeats);
+            let shards = (
+                &mut *self.servers,
+                &mut *self.responses,
+                &mut *self.heartbeats,
+            );
             let next = server_faults::change_servers(self.setup, quantum, self.faults, shards);
             self.next_due.control_at(next);
         }
@@ -257,8 +278,12 @@ impl<'w> EventLoopFleet<'w> {
             sessions::update_cookies(setup, self.cookies, (self.in_flight, self.counters));
         }
         if node_faults::is_needed(setup) {
-            let nodes =
-                (&mut *self.views, &mut *self.health, &mut *self.gossip, &mut *self.wakeups);
+            let nodes = (
+                &mut *self.views,
+                &mut *self.health,
+                &mut *self.gossip,
+                &mut *self.wakeups,
+            );
             node_faults::update_subsets(setup, quantum, nodes);
         }
         self.next_due.control_at(heartbeat::send_heartbeats(
@@ -312,7 +337,13 @@ impl<'w> EventLoopFleet<'w> {
             self.actual,
             self.workers,
             self.servers,
-            (self.health, self.views, self.indexes, self.gossip, self.wakeups),
+            (
+                self.health,
+                self.views,
+                self.indexes,
+                self.gossip,
+                self.wakeups,
+            ),
         ));
         self.next_due.control_at(sampling::record_samples(
             setup,

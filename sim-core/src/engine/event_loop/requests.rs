@@ -55,7 +55,11 @@ impl EventLoopFleet<'_> {
             let time_of =
                 |offset: Option<u32>| offset.map_or(Nanos::MAX, |ns| start_ns + Nanos::from(ns));
             let next_response_ns = |responses: &mut Responses| {
-                time_of(responses.first().map(|first| first.moment.offset_ns(&ticks)))
+                time_of(
+                    responses
+                        .first()
+                        .map(|first| first.moment.offset_ns(&ticks)),
+                )
             };
             let mut limit_ns = until_ns.min(end_ns);
             let mut server_event_ns = time_of(servers.next_offset_ns());
@@ -63,7 +67,10 @@ impl EventLoopFleet<'_> {
             let next_ns = loop {
                 let outbox = &mut worker.outbox.by_shard[0];
                 let attempt_ns = time_of(outbox.first(Dispatch::precedes).map(|a| a.offset_ns));
-                let call_ns = state.calls.front().map_or(Nanos::MAX, |(call, _)| call.at_ns);
+                let call_ns = state
+                    .calls
+                    .front()
+                    .map_or(Nanos::MAX, |(call, _)| call.at_ns);
                 let server_ns = attempt_ns.min(server_event_ns);
                 let node_ns = response_ns.min(call_ns).min(state.next_wakeup.0);
                 if server_ns < limit_ns && server_ns < node_ns.saturating_add(lookahead_ns) {
@@ -96,7 +103,14 @@ impl EventLoopFleet<'_> {
                     state.freshness.renew(setup, node_ns);
                     let (freshness, responses) =
                         (&state.freshness, std::slice::from_ref(responses));
-                    let shared = Shared { setup, start_ns, freshness, links, cookies, responses };
+                    let shared = Shared {
+                        setup,
+                        start_ns,
+                        freshness,
+                        links,
+                        cookies,
+                        responses,
+                    };
                     let node = nodes.get(id as usize);
                     if single_event::on_event(&shared, id, node, worker, node_ns, event)
                         || may_end && nodes.counters[id as usize].is_done()
@@ -156,7 +170,14 @@ impl EventLoopFleet<'_> {
             loop {
                 let (start_ns, freshness) =
                     (end_ns.wrapping_sub(setup.ticks.tick_ns), &state.freshness);
-                let shared = Shared { setup, start_ns, freshness, links, cookies, responses: &[] };
+                let shared = Shared {
+                    setup,
+                    start_ns,
+                    freshness,
+                    links,
+                    cookies,
+                    responses: &[],
+                };
                 while let Some(first) = responses.first()
                     && start_ns + Nanos::from(first.moment.offset_ns(&setup.ticks)) <= last_ns
                 {
@@ -174,7 +195,14 @@ impl EventLoopFleet<'_> {
             }
             state.freshness.renew(setup, arrival_ns);
             let freshness = &state.freshness;
-            let shared = Shared { setup, start_ns: 0, freshness, links, cookies, responses: &[] };
+            let shared = Shared {
+                setup,
+                start_ns: 0,
+                freshness,
+                links,
+                cookies,
+                responses: &[],
+            };
             match single_event::on_arrival_fast(&shared, nodes, worker, id) {
                 Some((at_ns, attempt)) if at_ns < until_ns => {
                     servers.receive_plain(setup, at_ns, &attempt, responses);
@@ -188,5 +216,8 @@ impl EventLoopFleet<'_> {
 /// The earliest of the times of all nodes [ns], and the first node that has it.
 #[inline]
 fn earliest(times_ns: impl Iterator<Item = Nanos>) -> (Nanos, u32) {
-    times_ns.zip(0..).fold((Nanos::MAX, 0), |best, next| if next.0 < best.0 { next } else { best })
+    times_ns.zip(0..).fold(
+        (Nanos::MAX, 0),
+        |best, next| if next.0 < best.0 { next } else { best },
+    )
 }

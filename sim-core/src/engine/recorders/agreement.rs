@@ -37,7 +37,12 @@ impl Agreement {
             |pending: &[(MembershipChange, u32)]| pending.iter().any(|(change, _)| change.is_first);
         let was_forming = is_forming(pending);
         pending.retain_mut(|(change, observer)| {
-            let MembershipChange { node, is_here, quantum: since, is_first } = *change;
+            let MembershipChange {
+                node,
+                is_here,
+                quantum: since,
+                is_first,
+            } = *change;
             let knows = |observer: u32| {
                 observer == node
                     || !roster.is_up(observer)
@@ -61,7 +66,11 @@ impl Agreement {
     }
 
     pub fn finish(mut self) -> MembershipResult {
-        let missed = self.pending.iter().filter(|(change, _)| !change.is_first).count();
+        let missed = self
+            .pending
+            .iter()
+            .filter(|(change, _)| !change.is_first)
+            .count();
         self.result.changes_missed += missed as u64;
         self.result
     }

@@ -51,7 +51,10 @@ impl Consistency {
     ) {
         let stride = views.len().div_ceil(COMPARED_NODES).max(1);
         let versions = |view: &&View| -> Vec<u32> {
-            plan.servers.iter().map(|&server| view.held(server).unwrap_or(UNKNOWN)).collect()
+            plan.servers
+                .iter()
+                .map(|&server| view.held(server).unwrap_or(UNKNOWN))
+                .collect()
         };
         let versions: Vec<Vec<u32>> = views.iter().step_by(stride).map(versions).collect();
         for (i, one) in versions.iter().enumerate() {
@@ -87,9 +90,16 @@ impl Consistency {
             let sample = quantum / setup.sample_quanta;
             let step = u64::from(setup.planned / WATCHES).max(1);
             let server = ((sample + u64::from(i) * step) % u64::from(setup.planned)) as u32;
-            let above = (0..setup.nodes as usize).filter_map(|node| held(node, server)).max();
+            let above = (0..setup.nodes as usize)
+                .filter_map(|node| held(node, server))
+                .max();
             if let Some(above) = above.filter(|_| self.watches.len() < WATCHES_MAX) {
-                self.watches.push(Watch { server, above, change: None, node: 0 });
+                self.watches.push(Watch {
+                    server,
+                    above,
+                    change: None,
+                    node: 0,
+                });
             }
         }
     }
@@ -114,7 +124,9 @@ impl Consistency {
                 let first = known.filter(|&version| version > watch.above).min();
                 watch.change = first.map(|version| (version, quantum));
             }
-            let Some((version, since)) = watch.change else { return true };
+            let Some((version, since)) = watch.change else {
+                return true;
+            };
             while watch.node < nodes
                 && held(watch.node, watch.server).is_none_or(|held| held >= version)
             {
@@ -123,13 +135,22 @@ impl Consistency {
             if watch.node < nodes {
                 return true;
             }
-            result.convergence.record((quantum - since) * setup.ticks.quantum_ns);
+            result
+                .convergence
+                .record((quantum - since) * setup.ticks.quantum_ns);
             false
         });
     }
 
     pub fn finish(self) -> ConsistencyResult {
-        let unfinished = self.watches.iter().filter(|watch| watch.change.is_some()).count();
-        ConsistencyResult { unfinished: unfinished as u64, ..self.result }
+        let unfinished = self
+            .watches
+            .iter()
+            .filter(|watch| watch.change.is_some())
+            .count();
+        ConsistencyResult {
+            unfinished: unfinished as u64,
+            ..self.result
+        }
     }
 }

@@ -57,7 +57,9 @@ impl FrameRecorder {
         let mut servers = Vec::with_capacity(self.arrivals.len());
         for shard in shards {
             for index in 0..shard.len {
-                let Snapshot { active, waiting, .. } = shard.snapshot(setup, index, now_ns);
+                let Snapshot {
+                    active, waiting, ..
+                } = shard.snapshot(setup, index, now_ns);
                 let condition = shard.condition(index as usize);
                 let server = ServerId(shard.first + index);
                 let awaited = || views.iter().map(|view| view.states[server].own).sum();
@@ -66,7 +68,11 @@ impl FrameRecorder {
                 servers.push(ServerFrame {
                     active,
                     waiting,
-                    hanging: if condition == Condition::Hanging { awaited() } else { 0 },
+                    hanging: if condition == Condition::Hanging {
+                        awaited()
+                    } else {
+                        0
+                    },
                     picks: arrivals.wrapping_sub(before),
                     condition,
                 });
@@ -74,11 +80,17 @@ impl FrameRecorder {
         }
         let latencies = self.last_second(now_ns, latencies, in_flight, sent);
         let mut counts = Counts::default();
-        counters.iter().flat_map(|node| &node.counts).for_each(|part| counts.add(part));
+        counters
+            .iter()
+            .flat_map(|node| &node.counts)
+            .for_each(|part| counts.add(part));
         Frame {
             start_ns: std::mem::replace(&mut self.start_ns, now_ns),
             counts: counts.since(&std::mem::replace(&mut self.counts, counts)),
-            queued: in_flight.iter().map(|node| node.waiting.requests.len() as u64).sum(),
+            queued: in_flight
+                .iter()
+                .map(|node| node.waiting.requests.len() as u64)
+                .sum(),
             latency_p50_ns: latencies.quantile_ns(0.5),
             latency_p99_ns: latencies.quantile_ns(0.99),
             servers,

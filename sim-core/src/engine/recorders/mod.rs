@@ -55,7 +55,9 @@ pub struct Recorders {
 impl Recorders {
     /// Records one heartbeat interval, in which the busiest server got `most` of `total` attempts.
     pub fn record_herding(&mut self, setup: &Setup, at_ns: Nanos, most: u32, total: u64) {
-        let Some(share_ppm) = (u64::from(most) * 1_000_000).checked_div(total) else { return };
+        let Some(share_ppm) = (u64::from(most) * 1_000_000).checked_div(total) else {
+            return;
+        };
         self.herd_max_ppm = self.herd_max_ppm.max(share_ppm);
         if at_ns > setup.window_start_ns && at_ns <= setup.window_end_ns {
             self.result.herd_sum_ppm += share_ppm;
@@ -83,7 +85,10 @@ impl Recorders {
         if in_window {
             spread::record(servers, &mut self.result.spread);
         }
-        let up = (0..).zip(nodes).filter(|&(id, _)| roster.is_up(id)).map(|(_, node)| node.cluster);
+        let up = (0..)
+            .zip(nodes)
+            .filter(|&(id, _)| roster.is_up(id))
+            .map(|(_, node)| node.cluster);
         sample_members(setup, up, &mut bin);
         let running = (0..).zip(nodes).filter(|&(id, _)| roster.is_running(id));
         let views: Vec<&View> = running.map(|(_, node)| node.view).collect();
@@ -91,7 +96,9 @@ impl Recorders {
         self.consistency.compare(&views, &plan, in_window, &mut bin);
         let oldest_live = Freshness::on_boundary(setup, quantum).oldest_live(now_ns);
         for (view, server) in plan.known(&views) {
-            let Snapshot { active, waiting, .. } = servers[server.index()];
+            let Snapshot {
+                active, waiting, ..
+            } = servers[server.index()];
             let state = &view.states[server];
             // In the future if the clock of the server is fast.
             let sent_ns = u64::from(view.stamp(server)).saturating_mul(setup.ticks.quantum_ns);
@@ -115,7 +122,10 @@ impl Recorders {
     fn count(&mut self, nodes: &[NodeSample<'_>]) -> Bin {
         let mut totals = Bin::default();
         for NodeSample { counters, .. } in nodes {
-            counters.counts.iter().for_each(|counts| totals.counts.add(counts));
+            counters
+                .counts
+                .iter()
+                .for_each(|counts| totals.counts.add(counts));
             totals.dispatched += counters.dispatched;
             totals.latency_sum_ns += counters.latency_sum_ns.iter().sum::<u128>();
             totals.reports += counters.reports;
@@ -173,7 +183,10 @@ impl SamplePlan {
         let stride = setup.planned.div_ceil(servers_per_node);
         let first = ((quantum / setup.sample_quanta) % u64::from(stride)) as u32;
         Self {
-            servers: (first..setup.planned).step_by(stride as usize).map(ServerId).collect(),
+            servers: (first..setup.planned)
+                .step_by(stride as usize)
+                .map(ServerId)
+                .collect(),
             node_stride: setup.nodes.div_ceil(VIEW_SAMPLES / servers_per_node) as usize,
         }
     }

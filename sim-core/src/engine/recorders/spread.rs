@@ -6,11 +6,15 @@ use crate::server::Snapshot;
 /// Only servers that take new requests count.
 pub fn record(servers: &[Snapshot], result: &mut SpreadResult) {
     let servers = servers.iter().filter(|server| server.takes_requests());
-    let loads = servers.clone().map(|server| u128::from(server.active + server.waiting));
+    let loads = servers
+        .clone()
+        .map(|server| u128::from(server.active + server.waiting));
     let (count, requests) = (loads.clone().count() as u128, loads.clone().sum::<u128>());
     let most_ppm = loads.max().unwrap_or(0) * count * 1_000_000;
     let is_queued = servers.clone().any(|server| server.waiting > 0);
-    let has_free_slot = servers.clone().any(|server| server.active < server.capacity);
+    let has_free_slot = servers
+        .clone()
+        .any(|server| server.active < server.capacity);
     result.samples += 1;
     result.loaded += u64::from(requests > 0);
     result.max_over_mean_sum_ppm += most_ppm.checked_div(requests).unwrap_or(0);
@@ -38,7 +42,11 @@ mod tests {
             (vec![(2, 4, on), (1, 0, on), (2, 0, on)], 2_000_000, 1),
             (vec![(2, 1, on), (2, 1, on)], 1_000_000, 0),
             // One server queues, and no other takes requests.
-            (vec![(2, 4, on), (0, 0, off), (0, 0, draining)], 1_000_000, 0),
+            (
+                vec![(2, 4, on), (0, 0, off), (0, 0, draining)],
+                1_000_000,
+                0,
+            ),
             (vec![(1, 0, on), (2, 9, draining), (0, 0, on)], 2_000_000, 0),
             (vec![(0, 0, on), (0, 0, on)], 0, 0),
         ] {
@@ -46,8 +54,12 @@ mod tests {
             let mut result = SpreadResult::default();
             record(&servers, &mut result);
             let loaded = u64::from(ratio_ppm > 0);
-            let expected =
-                SpreadResult { samples: 1, loaded, max_over_mean_sum_ppm: ratio_ppm, split };
+            let expected = SpreadResult {
+                samples: 1,
+                loaded,
+                max_over_mean_sum_ppm: ratio_ppm,
+                split,
+            };
             assert_eq!(result, expected, "{servers:?}");
         }
     }

@@ -16,7 +16,11 @@ pub fn advance_clock(
         next_due.control_at(clock.quantum + 1);
     }
     clock.advance(&setup, &mut next_due, counters);
-    for outbox in workers.0.iter_mut().flat_map(|worker| &mut worker.outbox.by_shard) {
+    for outbox in workers
+        .0
+        .iter_mut()
+        .flat_map(|worker| &mut worker.outbox.by_shard)
+    {
         outbox.advance(clock.tick);
     }
 }

@@ -19,11 +19,15 @@ pub fn completion(
 ) {
     let (servers, responses) = columns(shards);
     let shards = (&mut *servers, &mut *responses);
-    for_each_row(parallelism.shard_tasks(), shards, |shard, (servers, responses)| {
-        responses.open(&setup.ticks, clock.tick);
-        fill_inbox(servers, shard, clock.tick, &workers.0, &links);
-        servers.serve(&setup, clock.tick, responses);
-    });
+    for_each_row(
+        parallelism.shard_tasks(),
+        shards,
+        |shard, (servers, responses)| {
+            responses.open(&setup.ticks, clock.tick);
+            fill_inbox(servers, shard, clock.tick, &workers.0, &links);
+            servers.serve(&setup, clock.tick, responses);
+        },
+    );
 
     for (servers, responses) in servers.iter().zip(&*responses) {
         next_due.requests_at(servers.next_due().unwrap_or(NEVER));
@@ -46,7 +50,10 @@ fn fill_inbox(
 ) {
     let Servers { inbox, cut_off, .. } = servers;
     inbox.clear();
-    for block in workers.iter().flat_map(|worker| worker.outbox.by_shard[shard].slices(tick)) {
+    for block in workers
+        .iter()
+        .flat_map(|worker| worker.outbox.by_shard[shard].slices(tick))
+    {
         inbox.extend_from_slice(block);
     }
     if !links.are_whole() {

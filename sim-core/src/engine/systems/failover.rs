@@ -42,20 +42,43 @@ pub fn failover(
     stranded.sort_by_key(|&(node, arrival)| (arrival.at_ns, node));
 
     for (node, arrival) in stranded {
-        let Arrival { at_ns, demand, key, session } = arrival;
-        move_clients(setup, at_ns + 1, statuses, traffic, counters, &mut worker.kinds);
+        let Arrival {
+            at_ns,
+            demand,
+            key,
+            session,
+        } = arrival;
+        move_clients(
+            setup,
+            at_ns + 1,
+            statuses,
+            traffic,
+            counters,
+            &mut worker.kinds,
+        );
         match statuses.place(node, at_ns) {
             Destination::Here => traffic[node as usize].hand(node, arrival),
             Destination::At(other) => traffic[other as usize].hand(node, arrival),
             nowhere => {
                 let outcome = count_failure(setup, &mut counters[node as usize], at_ns, nowhere);
                 let demand = setup.demand_of(demand, key, session, None);
-                worker.kinds.record(setup, (demand, None), at_ns..at_ns, outcome);
-                worker.ended.extend(setup.callers.map(|_| (at_ns, session, outcome)));
+                worker
+                    .kinds
+                    .record(setup, (demand, None), at_ns..at_ns, outcome);
+                worker
+                    .ended
+                    .extend(setup.callers.map(|_| (at_ns, session, outcome)));
             }
         }
     }
-    move_clients(setup, end_ns, statuses, traffic, counters, &mut worker.kinds);
+    move_clients(
+        setup,
+        end_ns,
+        statuses,
+        traffic,
+        counters,
+        &mut worker.kinds,
+    );
     wakeups.fill(NextWakeup::default());
 }
 
@@ -75,8 +98,12 @@ fn move_clients(
             let next = clients.next()?;
             (!clients.is_up && next.0 < end_ns).then_some((next, node))
         });
-        let Some(((at_ns, client), node)) = senders.min() else { return };
-        let Some(clients) = &mut traffic[node as usize].clients else { return };
+        let Some(((at_ns, client), node)) = senders.min() else {
+            return;
+        };
+        let Some(clients) = &mut traffic[node as usize].clients else {
+            return;
+        };
         clients.take();
         match statuses.place(node, at_ns) {
             Destination::At(other) => {
@@ -103,7 +130,11 @@ fn count_failure(
     at_ns: Nanos,
     destination: Destination,
 ) -> Outcome {
-    let outcome = if destination == Destination::Lost { Outcome::Lost } else { Outcome::Rejected };
+    let outcome = if destination == Destination::Lost {
+        Outcome::Lost
+    } else {
+        Outcome::Rejected
+    };
     counters.arrive(setup, at_ns);
     counters.end(setup.window().contains(&at_ns), outcome);
     outcome

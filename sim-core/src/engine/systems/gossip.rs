@@ -35,7 +35,14 @@ pub fn gossip(
     )>,
 ) {
     let nodes = columns(nodes);
-    let next = exchange_messages(&setup, clock.quantum, &links, &statuses, &parallelism, nodes);
+    let next = exchange_messages(
+        &setup,
+        clock.quantum,
+        &links,
+        &statuses,
+        &parallelism,
+        nodes,
+    );
     next_due.gossip_at(next);
 }
 
@@ -56,12 +63,24 @@ pub fn exchange_messages(
         &mut [NodeCounters],
     ),
 ) -> u64 {
-    let nodes =
-        (views, indexes, &mut *states, &mut *clusters, &mut *inboxes, &mut *outboxes, counters);
+    let nodes = (
+        views,
+        indexes,
+        &mut *states,
+        &mut *clusters,
+        &mut *inboxes,
+        &mut *outboxes,
+        counters,
+    );
     for_each_row(parallelism.node_tasks(), nodes, |id, node| {
         let (id, (view, index, state, cluster, inbox, outbox, counters)) = (id as u32, node);
-        let context =
-            &mut PeerContext { setup, roster: statuses, quantum, outbox, meters: counters };
+        let context = &mut PeerContext {
+            setup,
+            roster: statuses,
+            quantum,
+            outbox,
+            meters: counters,
+        };
         if statuses.is_up(id) {
             while let Some((from, payload)) = inbox.take(quantum) {
                 if !links.cut_between(from, id) {
@@ -80,8 +99,16 @@ pub fn exchange_messages(
     });
 
     for (from, outbox) in (0..).zip(outboxes) {
-        for Letter { to, arrival, sequence, payload } in outbox.letters.drain(..) {
-            inboxes[to as usize].pending.insert((arrival, from, sequence), payload);
+        for Letter {
+            to,
+            arrival,
+            sequence,
+            payload,
+        } in outbox.letters.drain(..)
+        {
+            inboxes[to as usize]
+                .pending
+                .insert((arrival, from, sequence), payload);
         }
     }
 
@@ -128,20 +155,43 @@ fn start_exchanges(
     let joined_through = cluster.take_host();
     let Some(config) = &setup.gossip else { return };
     if let Some(peer) = joined_through {
-        send(context, config, peer, state.ask(config, peer, &view.versions));
+        send(
+            context,
+            config,
+            peer,
+            state.ask(config, peer, &view.versions),
+        );
     }
     if state.rounds.due == Some(quantum) {
         for peer in draw_peers(setup, config, id, cluster, state) {
-            send(context, config, peer, state.open(config, peer, &view.versions));
+            send(
+                context,
+                config,
+                peer,
+                state.open(config, peer, &view.versions),
+            );
         }
         state.rounds.advance(setup, config, quantum);
     }
 }
 
 fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: Message) {
-    let PeerContext { setup, quantum, outbox, meters, .. } = context;
+    let PeerContext {
+        setup,
+        quantum,
+        outbox,
+        meters,
+        ..
+    } = context;
     let postage = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
-    outbox.send(setup, meters, *quantum, to, Payload::Gossip(message), postage);
+    outbox.send(
+        setup,
+        meters,
+        *quantum,
+        to,
+        Payload::Gossip(message),
+        postage,
+    );
 }
 
 /// Draws the peers of `node` for one round: from the members that it believes to be alive, or from
@@ -156,5 +206,10 @@ pub fn draw_peers(
     let live = cluster.peers();
     let count = live.map_or(setup.nodes - 1, |live| live.len() as u32);
     let peer = |i: u32| live.map_or(i + u32::from(i >= node), |live| live[i as usize]);
-    state.rounds.draw(count, config.fanout).into_iter().map(peer).collect()
+    state
+        .rounds
+        .draw(count, config.fanout)
+        .into_iter()
+        .map(peer)
+        .collect()
 }

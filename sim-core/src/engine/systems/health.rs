@@ -59,30 +59,56 @@ pub fn apply_health_rules(
 ) -> u64 {
     actual.advance(setup, quantum);
     if shards.iter().any(Servers::has_breakdowns) {
-        actual.break_down(shards.iter_mut().flat_map(Servers::take_breakdowns).collect(), quantum);
+        actual.break_down(
+            shards
+                .iter_mut()
+                .flat_map(Servers::take_breakdowns)
+                .collect(),
+            quantum,
+        );
     }
 
-    let now = Now { setup, truth: actual, links, quantum };
+    let now = Now {
+        setup,
+        truth: actual,
+        links,
+        quantum,
+    };
     let workers = &mut workers.0[..parallelism.node_tasks()];
     let nodes = (rules, views, indexes, gossip, &mut *wakeups);
-    for_each_chunk(workers, nodes, |_, (rules, views, indexes, gossip, wakeups), worker| {
-        for (i, wakeup) in wakeups.iter_mut().enumerate() {
-            let (rules, view) = (&mut rules[i], &mut views[i]);
-            let is_idle = wakeup.health_quantum > quantum
-                && now.truth.changed.is_empty()
-                && !view.has_heard()
-                && rules.is_running;
-            if is_idle {
-                continue;
+    for_each_chunk(
+        workers,
+        nodes,
+        |_, (rules, views, indexes, gossip, wakeups), worker| {
+            for (i, wakeup) in wakeups.iter_mut().enumerate() {
+                let (rules, view) = (&mut rules[i], &mut views[i]);
+                let is_idle = wakeup.health_quantum > quantum
+                    && now.truth.changed.is_empty()
+                    && !view.has_heard()
+                    && rules.is_running;
+                if is_idle {
+                    continue;
+                }
+                rules.apply(&now, view);
+                wakeup.health_quantum = rules.next_due(setup, quantum).unwrap_or(NEVER);
+                if rules.is_running {
+                    publish(
+                        setup,
+                        rules,
+                        view,
+                        &mut indexes[i],
+                        &mut gossip[i],
+                        &mut worker.outbox,
+                    );
+                }
             }
-            rules.apply(&now, view);
-            wakeup.health_quantum = rules.next_due(setup, quantum).unwrap_or(NEVER);
-            if rules.is_running {
-                publish(setup, rules, view, &mut indexes[i], &mut gossip[i], &mut worker.outbox);
-            }
-        }
-    });
-    wakeups.iter().map(|wakeup| wakeup.health_quantum).min().unwrap_or(NEVER)
+        },
+    );
+    wakeups
+        .iter()
+        .map(|wakeup| wakeup.health_quantum)
+        .min()
+        .unwrap_or(NEVER)
 }
 
 /// Acts on what the rules of one node decided: offers readmitted servers to the policy, removes
@@ -98,8 +124,15 @@ fn publish(
     for server in rules.freed.drain(..) {
         index.on_report(server, &view.announce(server));
     }
-    rules.forgotten.drain(..).for_each(|server| gossip.forget(server));
-    for (arrival_ns, check) in rules.checks.iter_mut().flat_map(|checks| checks.sent.drain(..)) {
+    rules
+        .forgotten
+        .drain(..)
+        .for_each(|server| gossip.forget(server));
+    for (arrival_ns, check) in rules
+        .checks
+        .iter_mut()
+        .flat_map(|checks| checks.sent.drain(..))
+    {
         let (tick, offset_ns) = setup.ticks.split(arrival_ns);
         outbox.push(tick, Dispatch { offset_ns, ..check });
     }

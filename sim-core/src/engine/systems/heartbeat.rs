@@ -33,10 +33,19 @@ pub fn send_heartbeats(
     (servers, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
 ) -> u64 {
     let shards = (servers, responses, &mut *heartbeats);
-    for_each_row(parallelism.shard_tasks(), shards, |_, (servers, responses, heartbeats)| {
-        send_from_shard(setup, quantum, servers, responses, heartbeats);
-    });
-    let next_in_shard = |Heartbeats { due, to_all, to_one, .. }: &Heartbeats| {
+    for_each_row(
+        parallelism.shard_tasks(),
+        shards,
+        |_, (servers, responses, heartbeats)| {
+            send_from_shard(setup, quantum, servers, responses, heartbeats);
+        },
+    );
+    let next_in_shard = |Heartbeats {
+                             due,
+                             to_all,
+                             to_one,
+                             ..
+                         }: &Heartbeats| {
         let next_arrival = to_all.pending.next_due().unwrap_or(NEVER);
         let next_arrival = next_arrival.min(to_one.pending.next_due().unwrap_or(NEVER));
         next_arrival.min(due.next_due().unwrap_or(NEVER))
@@ -51,7 +60,14 @@ fn send_from_shard(
     responses: &mut Responses,
     heartbeats: &mut Heartbeats,
 ) {
-    let Heartbeats { due, absent, streams, misreports, to_all, to_one } = heartbeats;
+    let Heartbeats {
+        due,
+        absent,
+        streams,
+        misreports,
+        to_all,
+        to_one,
+    } = heartbeats;
     to_all.open(quantum, |report| setup.places.of(report.server));
     to_one.open(quantum, |&(node, _)| node);
     misreports.advance(setup, quantum, servers.first, servers.first + servers.len);

@@ -22,10 +22,23 @@ pub fn merge(
     parallelism: Res<Parallelism>,
     mut next_due: ResMut<NextDue>,
     shards: Query<&Heartbeats>,
-    nodes: Query<(&mut View, &mut SelectionIndex, &mut GossipState, &mut NodeCounters)>,
+    nodes: Query<(
+        &mut View,
+        &mut SelectionIndex,
+        &mut GossipState,
+        &mut NodeCounters,
+    )>,
 ) {
     let (shards, nodes) = (columns(shards), columns(nodes));
-    let next = merge_heartbeats(&setup, &clock, &links, &statuses, &parallelism, shards, nodes);
+    let next = merge_heartbeats(
+        &setup,
+        &clock,
+        &links,
+        &statuses,
+        &parallelism,
+        shards,
+        nodes,
+    );
     next_due.control_at(next);
 }
 
@@ -37,17 +50,27 @@ pub fn merge_heartbeats(
     statuses: &NodeStatuses,
     parallelism: &Parallelism,
     shards: &[Heartbeats],
-    nodes: (&mut [View], &mut [SelectionIndex], &mut [GossipState], &mut [NodeCounters]),
+    nodes: (
+        &mut [View],
+        &mut [SelectionIndex],
+        &mut [GossipState],
+        &mut [NodeCounters],
+    ),
 ) -> u64 {
     let oldest_live = clock.freshness.oldest_live(clock.now_ns());
     let announced = name_service::announced(setup, clock.quantum);
-    let has_heartbeats =
-        shards.iter().any(|shard| !shard.to_all.due.is_empty() || !shard.to_one.due.is_empty());
+    let has_heartbeats = shards
+        .iter()
+        .any(|shard| !shard.to_all.due.is_empty() || !shard.to_one.due.is_empty());
     // Nodes normally read the broadcasts in place. They need a copy to filter or sort them.
     let copies_broadcasts =
         !setup.plan.reports.is_empty() || setup.reports.trust.is_some() || !links.are_whole();
 
-    let tasks = if has_heartbeats { parallelism.node_tasks() } else { 1 };
+    let tasks = if has_heartbeats {
+        parallelism.node_tasks()
+    } else {
+        1
+    };
     for_each_row(tasks, nodes, |id, (view, index, gossip, counters)| {
         let id = id as u32;
         view.listen(oldest_live);
@@ -60,7 +83,9 @@ pub fn merge_heartbeats(
         if !has_heartbeats {
             return;
         }
-        let direct = shards.iter().flat_map(|s| to_node(&s.to_one.due, id, |&(node, _)| node));
+        let direct = shards
+            .iter()
+            .flat_map(|s| to_node(&s.to_one.due, id, |&(node, _)| node));
         let mut inbox: Vec<Report> = direct.map(|&(_, report)| report).collect();
         if copies_broadcasts {
             inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
@@ -98,7 +123,10 @@ pub fn merge_reports<P: Policy + ?Sized>(
     }
     for report in reports {
         if view.merge(report) {
-            policy.on_report(ServerId(report.server), &view.states[ServerId(report.server)]);
+            policy.on_report(
+                ServerId(report.server),
+                &view.states[ServerId(report.server)],
+            );
             on_change(report);
         }
     }

@@ -11,21 +11,21 @@
 )]
 
 // The control schedule.
-pub mod server_faults;
-pub mod sessions;
-pub mod node_faults;
+pub mod gossip;
+pub mod health;
 pub mod heartbeat;
 pub mod merge;
-pub mod gossip;
+pub mod node_faults;
 pub mod oracle;
-pub mod health;
 pub mod sampling;
+pub mod server_faults;
+pub mod sessions;
 
 // The request schedule.
-pub mod trace;
 pub mod completion;
 pub mod failover;
 pub mod selection;
+pub mod trace;
 
 // After both schedules.
 pub mod advance_clock;

@@ -46,7 +46,12 @@ pub fn node_faults(
         columns(nodes);
     let (setup, quantum) = (&*setup, clock.quantum);
     links.advance(setup, quantum);
-    let now = Now { setup, truth: &actual, links: &links, quantum };
+    let now = Now {
+        setup,
+        truth: &actual,
+        links: &links,
+        quantum,
+    };
 
     let mut change_node = |id: u32, change: NodeChange, incarnation: u32| {
         let i = id as usize;
@@ -62,7 +67,13 @@ pub fn node_faults(
             return;
         }
         // A node that starts may have left earlier and still have requests in flight.
-        let node = (&*view, &*health, &mut in_flight[i], &mut traffic[i], &mut counters[i]);
+        let node = (
+            &*view,
+            &*health,
+            &mut in_flight[i],
+            &mut traffic[i],
+            &mut counters[i],
+        );
         lose_requests(&now, node, &mut workers.0[0]);
         health.stop(&now, view);
         if is_starting {
@@ -72,7 +83,12 @@ pub fn node_faults(
             *view = View::empty(setup, setup.policy.corrects_own_sends());
             health.select_subset(setup, quantum, view);
             indexes[i] = SelectionIndex::new(setup, NodeId(id), &mut streams[i].policy);
-            merge_reports(view, &mut *indexes[i], &name_service::known(setup, quantum), |_| ());
+            merge_reports(
+                view,
+                &mut *indexes[i],
+                &name_service::known(setup, quantum),
+                |_| (),
+            );
         } else {
             gossip.pause();
             clusters[i].stop();
@@ -91,7 +107,12 @@ pub fn node_faults(
 pub fn update_subsets(
     setup: &Setup,
     quantum: u64,
-    nodes: (&mut [View], &mut [HealthRules], &mut [GossipState], &mut [NextWakeup]),
+    nodes: (
+        &mut [View],
+        &mut [HealthRules],
+        &mut [GossipState],
+        &mut [NextWakeup],
+    ),
 ) {
     if setup.subset.is_none() || !subset::changes_on(setup, quantum) {
         return;
@@ -120,18 +141,39 @@ fn lose_requests(
 ) {
     let setup = now.setup;
     let now_ns = now.quantum * setup.ticks.quantum_ns;
-    in_flight.abandon(now_ns, |ClientRequest { arrived_ns, demand, client, session, .. }| {
-        counters.end(setup.window().contains(&arrived_ns), Outcome::Lost);
-        worker.kinds.record(setup, (demand, client), arrived_ns..now_ns, Outcome::Lost);
-        worker.ended.extend(setup.callers.map(|_| (now_ns, session, Outcome::Lost)));
-        if let (Some(clients), Some(client)) = (&mut traffic.clients, client) {
-            clients.think(client, now_ns);
-        }
-    });
+    in_flight.abandon(
+        now_ns,
+        |ClientRequest {
+             arrived_ns,
+             demand,
+             client,
+             session,
+             ..
+         }| {
+            counters.end(setup.window().contains(&arrived_ns), Outcome::Lost);
+            worker
+                .kinds
+                .record(setup, (demand, client), arrived_ns..now_ns, Outcome::Lost);
+            worker
+                .ended
+                .extend(setup.callers.map(|_| (now_ns, session, Outcome::Lost)));
+            if let (Some(clients), Some(client)) = (&mut traffic.clients, client) {
+                clients.think(client, now_ns);
+            }
+        },
+    );
     // The fast path keeps no list of requests, only a count per server in the view.
     if !setup.needs_general_loop {
-        let awaited = view.states.iter().map(|(_, state)| u64::from(state.own)).sum();
+        let awaited = view
+            .states
+            .iter()
+            .map(|(_, state)| u64::from(state.own))
+            .sum();
         let awaited = if health.is_running { awaited } else { 0 };
-        assert_eq!(counters.end_all(Outcome::Lost), awaited, "requests lost count");
+        assert_eq!(
+            counters.end_all(Outcome::Lost),
+            awaited,
+            "requests lost count"
+        );
     }
 }

@@ -29,7 +29,14 @@ pub fn oracle(
     nodes: Query<(&mut View, &mut SelectionIndex)>,
 ) {
     let (shards, nodes) = (columns(shards), columns(nodes));
-    let next = reveal_servers(&setup, clock.quantum, &parallelism, &mut state, shards, nodes);
+    let next = reveal_servers(
+        &setup,
+        clock.quantum,
+        &parallelism,
+        &mut state,
+        shards,
+        nodes,
+    );
     next_due.control_at(next);
 }
 
@@ -43,7 +50,9 @@ pub fn reveal_servers(
     nodes: (&mut [View], &mut [SelectionIndex]),
 ) -> u64 {
     let now_ns = quantum * setup.ticks.quantum_ns;
-    let snapshots = shards.iter_mut().flat_map(|shard| shard.snapshots(setup, now_ns));
+    let snapshots = shards
+        .iter_mut()
+        .flat_map(|shard| shard.snapshots(setup, now_ns));
     let previous = std::mem::replace(&mut state.0, snapshots.collect());
     let servers = || (0..).map(ServerId).zip(&state.0);
     let report = |(server, snapshot): (ServerId, &Snapshot)| {

@@ -66,29 +66,48 @@ pub(in crate::engine) fn record_samples(
         for change in membership_changes {
             recorders.agreement.expect(change);
         }
-        recorders.agreement.update(setup, quantum, statuses, clusters);
+        recorders
+            .agreement
+            .update(setup, quantum, statuses, clusters);
     }
 
     let known_version = |node: usize, server: u32| {
-        views[node].held(ServerId(server)).filter(|_| statuses.is_running(node as u32))
+        views[node]
+            .held(ServerId(server))
+            .filter(|_| statuses.is_running(node as u32))
     };
     let newest_version = |server: u32| {
         let shard = &shards[Servers::shard_of(shards, server)];
         shard.reported[(server - shard.first) as usize]
     };
-    recorders.consistency.update(setup, quantum, newest_version, known_version);
+    recorders
+        .consistency
+        .update(setup, quantum, newest_version, known_version);
 
-    if let Some(frames) = recorders.frames.as_mut().filter(|frames| ends_interval(frames.quanta)) {
+    if let Some(frames) = recorders
+        .frames
+        .as_mut()
+        .filter(|frames| ends_interval(frames.quanta))
+    {
         let in_transit =
             requests_in_transit(setup, event_loop, shards.iter().zip(responses), workers);
         let nodes = (views, in_flight, counters);
-        let frame = frames.record(setup, now_ns, recent_of(workers), shards, nodes, &in_transit);
+        let frame = frames.record(
+            setup,
+            now_ns,
+            recent_of(workers),
+            shards,
+            nodes,
+            &in_transit,
+        );
         recorders.result.frames.push(frame);
     }
 
     if ends_interval(setup.sample_quanta) {
-        let servers: Vec<Snapshot> =
-            shards.iter_mut().flat_map(|shard| shard.snapshots(setup, now_ns)).collect();
+        let servers: Vec<Snapshot> = shards
+            .iter_mut()
+            .flat_map(|shard| shard.snapshots(setup, now_ns))
+            .collect();
         let sample = |node: usize| NodeSample {
             view: &views[node],
             cluster: &clusters[node],
@@ -96,14 +115,24 @@ pub(in crate::engine) fn record_samples(
             queued: in_flight[node].waiting.requests.len(),
         };
         let nodes: Vec<NodeSample<'_>> = (0..views.len()).map(sample).collect();
-        recorders.sample(setup, quantum, &servers, &nodes, statuses, recent_of(workers));
+        recorders.sample(
+            setup,
+            quantum,
+            &servers,
+            &nodes,
+            statuses,
+            recent_of(workers),
+        );
         if now_ns >= setup.window_start_ns {
             recorders.consistency.watch(setup, quantum, known_version);
         }
     }
 
     let next_multiple = |interval: u64| (quantum + 1).next_multiple_of(interval);
-    let next_frame = recorders.frames.as_ref().map_or(NEVER, |frames| next_multiple(frames.quanta));
+    let next_frame = recorders
+        .frames
+        .as_ref()
+        .map_or(NEVER, |frames| next_multiple(frames.quanta));
     next_window_edge(setup, clock, counters)
         .min(next_multiple(setup.herd_quanta))
         .min(next_multiple(setup.sample_quanta))
@@ -117,8 +146,16 @@ fn next_window_edge(setup: &Setup, clock: &Clock, counters: &[NodeCounters]) -> 
     let awaits_last_request = setup.calls_its_end()
         && clock.now_ns() >= setup.window_end_ns
         && !counters.iter().all(NodeCounters::is_done);
-    let end_ns = if awaits_last_request { setup.limit_ns } else { setup.window_end_ns };
+    let end_ns = if awaits_last_request {
+        setup.limit_ns
+    } else {
+        setup.window_end_ns
+    };
     let end = setup.ticks.quantum_from(end_ns).max(clock.quantum + 1);
     let start = setup.ticks.quantum_from(setup.window_start_ns);
-    if start > clock.quantum { start.min(end) } else { end }
+    if start > clock.quantum {
+        start.min(end)
+    } else {
+        end
+    }
 }

@@ -29,14 +29,22 @@ pub fn change_servers(
     faults: &mut ServerFaults,
     (shards, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
 ) -> u64 {
-    let ServerFaults { autoscalers, next_change } = faults;
+    let ServerFaults {
+        autoscalers,
+        next_change,
+    } = faults;
     let now_ns = quantum * setup.ticks.quantum_ns;
-    for autoscaler in autoscalers.iter_mut().filter(|scaler| scaler.next_due() == quantum) {
+    for autoscaler in autoscalers
+        .iter_mut()
+        .filter(|scaler| scaler.next_due() == quantum)
+    {
         let changes = autoscaler.advance(quantum, |id| {
             let servers = &mut shards[Servers::shard_of(shards, id)];
             let index = id - servers.first;
-            let is_down =
-                matches!(servers.condition(index as usize), Condition::Down | Condition::Hanging);
+            let is_down = matches!(
+                servers.condition(index as usize),
+                Condition::Down | Condition::Hanging
+            );
             (!is_down).then(|| servers.worked_ns(setup, index, now_ns))
         });
         setup.plan.add(changes);
@@ -48,7 +56,13 @@ pub fn change_servers(
         for (shard, servers) in shards.iter_mut().enumerate() {
             let (first, end) = (servers.first, servers.first + servers.len);
             for id in fault.first.max(first)..fault.end.min(end) {
-                if servers.change(setup, id - first, now_ns, fault.change, &mut responses[shard]) {
+                if servers.change(
+                    setup,
+                    id - first,
+                    now_ns,
+                    fault.change,
+                    &mut responses[shard],
+                ) {
                     heartbeats[shard].resume(setup, id - first, quantum);
                 }
             }
@@ -56,6 +70,15 @@ pub fn change_servers(
         *next_change += 1;
     }
 
-    let planned = setup.plan.servers.get(*next_change).map(|fault| fault.quantum);
-    autoscalers.iter().map(Autoscaler::next_due).chain(planned).min().unwrap_or(NEVER)
+    let planned = setup
+        .plan
+        .servers
+        .get(*next_change)
+        .map(|fault| fault.quantum);
+    autoscalers
+        .iter()
+        .map(Autoscaler::next_due)
+        .chain(planned)
+        .min()
+        .unwrap_or(NEVER)
 }

@@ -24,6 +24,8 @@ pub fn update_cookies(
     cookies: &mut LastServers,
     (in_flight, counters): (&mut [InFlight], &mut [NodeCounters]),
 ) {
-    let sessions = in_flight.iter_mut().filter_map(|requests| requests.sessions.as_deref_mut());
+    let sessions = in_flight
+        .iter_mut()
+        .filter_map(|requests| requests.sessions.as_deref_mut());
     tell_clients(setup, cookies, sessions.zip(counters));
 }

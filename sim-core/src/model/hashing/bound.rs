@@ -168,7 +168,10 @@ mod tests {
             let way = (0..servers).map(|step| (first + step) % servers);
             let has_room = bound.has_room(first, own[first as usize]);
             let server = bound.settle(key, first, way, |server| own[server as usize]);
-            assert!(!has_room || server == first, "{first} has room, and {server} is selected");
+            assert!(
+                !has_room || server == first,
+                "{first} has room, and {server} is selected"
+            );
             bound.send();
             own[server as usize] += 1;
         }
@@ -186,8 +189,14 @@ mod tests {
         assert!(own[1] == 16 && own.iter().all(|&own| own <= 16), "{own:?}");
         // With a factor so close to 100 that there is no slack, all slots are used.
         let weights = [3.0, 1.0, 4.0, 1.0, 5.0, 9.0, 2.0, 6.0];
-        for (own, weight) in fill(101, Overflow::Next, &weights, 310, 5).iter().zip(weights) {
-            assert!((f64::from(*own) - 10.0 * weight).abs() <= 4.0, "{own} for {weight}");
+        for (own, weight) in fill(101, Overflow::Next, &weights, 310, 5)
+            .iter()
+            .zip(weights)
+        {
+            assert!(
+                (f64::from(*own) - 10.0 * weight).abs() <= 4.0,
+                "{own} for {weight}"
+            );
         }
     }
 
@@ -199,7 +208,9 @@ mod tests {
         let own = |server: u32| if server == 0 { 8 } else { 0 };
         // 18 slots: 6 each of three servers, 9 each of two.
         for (usable, expected) in [([true; 3], 1), ([true, false, true], 0)] {
-            (0..).zip(usable).for_each(|(server, is_usable)| _ = bound.set(server, is_usable));
+            (0..)
+                .zip(usable)
+                .for_each(|(server, is_usable)| _ = bound.set(server, is_usable));
             assert_eq!(bound.settle(0, 0, 0..3, own), expected);
         }
     }

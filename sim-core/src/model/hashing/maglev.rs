@@ -79,7 +79,10 @@ impl Spread for Maglev {
         let size = self.places.len() as u64;
         let at = move |hash: u64| self.places[(hash % size) as usize];
         let again = (1..HASHES).map(move |number| at(mix(hash ^ number)));
-        std::iter::once(hash).map(at).chain(again).chain(self.places.iter().copied())
+        std::iter::once(hash)
+            .map(at)
+            .chain(again)
+            .chain(self.places.iter().copied())
     }
 }
 
@@ -99,7 +102,10 @@ mod tests {
 
     fn counts(table: &Maglev, servers: usize) -> Vec<u32> {
         let mut counts = vec![0; servers];
-        table.places.iter().for_each(|&server| counts[server as usize] += 1);
+        table
+            .places
+            .iter()
+            .for_each(|&server| counts[server as usize] += 1);
         counts
     }
 
@@ -129,9 +135,17 @@ mod tests {
     #[test]
     fn primes_are_found() {
         let primes: Vec<u32> = (0..60).filter(|&number| is_prime(number)).collect();
-        assert_eq!(primes, [2, 3, 5, 7, 11, 13, 17, 19, 23, 29, 31, 37, 41, 43, 47, 53, 59]);
+        assert_eq!(
+            primes,
+            [
+                2, 3, 5, 7, 11, 13, 17, 19, 23, 29, 31, 37, 41, 43, 47, 53, 59
+            ]
+        );
         assert!(is_prime(65_537) && is_prime(5_000_011) && is_prime(4_294_967_291));
         assert!(!is_prime(65_535) && !is_prime(4_294_836_225));
-        assert_eq!((next_prime(65_530), next_prime(4_294_967_292)), (Some(65_537), None));
+        assert_eq!(
+            (next_prime(65_530), next_prime(4_294_967_292)),
+            (Some(65_537), None)
+        );
     }
 }

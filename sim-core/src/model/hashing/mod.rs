@@ -71,13 +71,20 @@ mod tests {
             let hash = hasher.key(key);
             let before = table.way(hash).next().unwrap();
             let after = table.way(hash).find(|&server| server != 7).unwrap();
-            assert!(before == 7 || after == before, "key {key} moved from {before} to {after}");
+            assert!(
+                before == 7 || after == before,
+                "key {key} moved from {before} to {after}"
+            );
             heirs[after as usize] += u32::from(before == 7);
         }
         assert_eq!(heirs[7], 0);
         // About 1000 each of 9000.
         let even = |keys: &u32| (800..1_200).contains(keys);
-        assert_eq!(heirs.iter().filter(|keys| even(keys)).count(), 9, "{heirs:?}");
+        assert_eq!(
+            heirs.iter().filter(|keys| even(keys)).count(),
+            9,
+            "{heirs:?}"
+        );
     }
 
     #[test]

@@ -70,14 +70,22 @@ mod tests {
     fn a_key_goes_to_the_next_point_of_a_server_that_is_there() {
         let hasher = Hasher::new(3);
         let ring = Ring::new(&[1.0, 2.0, 1.5, 0.5, 1.0], 64, 1_000, &hasher);
-        let points: Vec<_> =
-            ring.points.iter().copied().zip(ring.servers.iter().copied()).collect();
+        let points: Vec<_> = ring
+            .points
+            .iter()
+            .copied()
+            .zip(ring.servers.iter().copied())
+            .collect();
         assert!(ring.points.is_sorted());
         for key in 0..2_000 {
             let hash = hasher.key(key);
             for out in [&[][..], &[1], &[0, 2, 4]] {
                 let chosen = ring.way(hash).find(|server| !out.contains(server));
-                assert_eq!(chosen, by_scan(&points, hash, out), "key {key} without {out:?}");
+                assert_eq!(
+                    chosen,
+                    by_scan(&points, hash, out),
+                    "key {key} without {out:?}"
+                );
             }
             assert_eq!(ring.way(hash).count(), ring.points.len());
         }
@@ -98,8 +106,9 @@ mod tests {
             (&[1.0, 1.0, 2.0], 1_024, 8, &[2, 2, 4]),
         ] {
             let ring = Ring::new(weights, minimum, maximum, &hasher);
-            let counts: Vec<_> =
-                (0..weights.len() as u32).map(|server| points(&ring, server)).collect();
+            let counts: Vec<_> = (0..weights.len() as u32)
+                .map(|server| points(&ring, server))
+                .collect();
             assert_eq!(counts, expected, "{weights:?} {minimum} {maximum}");
         }
         let many = Ring::new(&vec![1.0; 3_000], 1_024, 8_388_608, &hasher);

@@ -39,12 +39,17 @@ impl ChangeLog {
         if self.entries.len() >= self.tidy_at {
             self.tidy(versions);
         }
-        self.entries.push(Entry { lsn: self.last, from, report: *report });
+        self.entries.push(Entry {
+            lsn: self.last,
+            from,
+            report: *report,
+        });
     }
 
     #[cold]
     fn tidy(&mut self, versions: &ByServer<u32>) {
-        self.entries.retain(|entry| is_live(&entry.report, versions));
+        self.entries
+            .retain(|entry| is_live(&entry.report, versions));
         self.tidy_at = (2 * self.entries.len()).max(TIDY_ENTRIES_MIN);
     }
 

@@ -171,12 +171,15 @@ impl GossipState {
 
     /// The node has forgotten a server, whose versions may start again.
     pub fn forget(&mut self, server: ServerId) {
-        self.log.entries.retain(|entry| entry.report.server != server.0);
+        self.log
+            .entries
+            .retain(|entry| entry.report.server != server.0);
     }
 
     pub fn note_heard(&mut self, versions: &ByServer<u32>) {
         // The log must not depend on the order of merging.
-        self.heard.sort_unstable_by_key(|report| (report.server, report.version));
+        self.heard
+            .sort_unstable_by_key(|report| (report.server, report.version));
         for report in self.heard.drain(..) {
             self.log.push(&report, None, versions);
         }
@@ -185,15 +188,19 @@ impl GossipState {
     pub fn open(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Message {
         match (config.payload, config.mode) {
             (_, GossipMode::Pull) => self.ask(config, peer, versions),
-            (GossipPayload::Delta, GossipMode::Push) => {
-                Message::Offer { incarnation: self.incarnation, lsn: self.log.last }
-            }
+            (GossipPayload::Delta, GossipMode::Push) => Message::Offer {
+                incarnation: self.incarnation,
+                lsn: self.log.last,
+            },
             (GossipPayload::Delta, GossipMode::PushPull) => {
                 Message::Syn(Box::new(self.digest(config, peer, versions)))
             }
             (GossipPayload::Full, mode) => {
                 let asks = mode == GossipMode::PushPull;
-                Message::Full { reports: self.log.all(versions), asks }
+                Message::Full {
+                    reports: self.log.all(versions),
+                    asks,
+                }
             }
         }
     }
@@ -219,11 +226,16 @@ impl GossipState {
         let response = self.response(config, from, message, &view.versions);
         let delta = message.delta();
         // Reports from a former life of the peer are new too, but the peer has forgotten them.
-        let source = delta.and_then(|delta| self.meet(from, delta.incarnation)).map(|_| from);
+        let source = delta
+            .and_then(|delta| self.meet(from, delta.incarnation))
+            .map(|_| from);
         for report in message.reports() {
             if view.merge(report) {
                 self.log.push(report, source, &view.versions);
-                on_news(ServerId(report.server), &view.states[ServerId(report.server)]);
+                on_news(
+                    ServerId(report.server),
+                    &view.states[ServerId(report.server)],
+                );
             }
         }
         if let Some(delta) = delta.filter(|delta| delta.asked_by == self.incarnation)
@@ -259,9 +271,10 @@ impl GossipState {
                 let digest = self.digest(config, from, versions);
                 Some(Message::Ack(Box::new(delta), Box::new(digest)))
             }
-            Message::AskAll | Message::Full { asks: true, .. } => {
-                Some(Message::Full { reports: self.log.all(versions), asks: false })
-            }
+            Message::AskAll | Message::Full { asks: true, .. } => Some(Message::Full {
+                reports: self.log.all(versions),
+                asks: false,
+            }),
             Message::Delta(_) | Message::Full { asks: false, .. } => None,
         }
     }
@@ -270,9 +283,17 @@ impl GossipState {
     fn meet(&mut self, peer: u32, incarnation: u32) -> Option<&mut Peer> {
         let kept = self.peers.entry(peer).or_default();
         if incarnation > kept.incarnation {
-            *kept = Peer { incarnation, ..Peer::default() };
+            *kept = Peer {
+                incarnation,
+                ..Peer::default()
+            };
             // It no longer has what it sent.
-            for entry in self.log.entries.iter_mut().filter(|entry| entry.from == Some(peer)) {
+            for entry in self
+                .log
+                .entries
+                .iter_mut()
+                .filter(|entry| entry.from == Some(peer))
+            {
                 entry.from = None;
             }
         }
@@ -303,7 +324,11 @@ impl GossipState {
         versions: &ByServer<u32>,
     ) -> Option<Delta> {
         self.meet(peer, digest.incarnation)?;
-        let after = if digest.seen_incarnation == self.incarnation { digest.seen } else { 0 };
+        let after = if digest.seen_incarnation == self.incarnation {
+            digest.seen
+        } else {
+            0
+        };
         let has = |report: &Report| {
             let listed = &digest.listed;
             listed
@@ -315,7 +340,14 @@ impl GossipState {
             (entry.from != Some(peer) && !has(&entry.report)).then_some(entry.report)
         });
         let (incarnation, asked_by) = (self.incarnation, digest.incarnation);
-        Some(Delta { incarnation, asked_by, after, to, listed_to: digest.listed_to, reports })
+        Some(Delta {
+            incarnation,
+            asked_by,
+            after,
+            to,
+            listed_to: digest.listed_to,
+            reports,
+        })
     }
 }
 

@@ -19,7 +19,11 @@ pub struct Rounds {
 impl Rounds {
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::Gossip, node);
-        let mut rounds = Self { stream, due_ns: 0, due: None };
+        let mut rounds = Self {
+            stream,
+            due_ns: 0,
+            due: None,
+        };
         rounds.restart(setup, 0);
         rounds
     }

@@ -24,17 +24,32 @@ impl Lab {
         scenario.nodes.count = nodes;
         scenario.gossip = Some(config.clone());
         let setup = Setup::new(&scenario, 0, 0);
-        let node = |id| (View::new(&setup, true), GossipState::new(&setup, NodeId(id)));
+        let node = |id| {
+            (
+                View::new(&setup, true),
+                GossipState::new(&setup, NodeId(id)),
+            )
+        };
         let nodes = (0..nodes).map(node).collect();
-        Self { nodes, config, mail: Vec::new(), newest: vec![0; servers as usize], setup }
+        Self {
+            nodes,
+            config,
+            mail: Vec::new(),
+            newest: vec![0; servers as usize],
+            setup,
+        }
     }
 
     /// A server sends a new report to one node.
     fn report(&mut self, server: u32, node: usize) {
         let newest = &mut self.newest[server as usize];
         *newest += 1;
-        let report =
-            Report { server, version: *newest, sent_quantum: *newest + 1, ..Report::default() };
+        let report = Report {
+            server,
+            version: *newest,
+            sent_quantum: *newest + 1,
+            ..Report::default()
+        };
         let (view, gossip) = &mut self.nodes[node];
         if view.merge(&report) {
             gossip.log.push(&report, None, &view.versions);
@@ -50,7 +65,8 @@ impl Lab {
     fn deliver(&mut self, from: u32, to: u32, message: &Message) {
         let (view, gossip) = &mut self.nodes[to as usize];
         let response = gossip.receive(&self.config, view, from, message, |_, _| {});
-        self.mail.extend(response.map(|response| (to, from, response)));
+        self.mail
+            .extend(response.map(|response| (to, from, response)));
     }
 
     /// A whole exchange without loss; returns its size [bytes].
@@ -76,7 +92,10 @@ impl Lab {
         self.mail.clear();
         let nodes = self.nodes.len() as u32;
         for _ in 0..1_000 {
-            let are_equal = self.nodes.windows(2).all(|n| n[0].0.versions == n[1].0.versions);
+            let are_equal = self
+                .nodes
+                .windows(2)
+                .all(|n| n[0].0.versions == n[1].0.versions);
             for from in 0..nodes {
                 for to in (0..nodes).filter(|&to| to != from) {
                     self.exchange(from, to);
@@ -99,11 +118,17 @@ impl Lab {
                     let (server, version) = (ServerId(entry.report.server), entry.report.version);
                     let is_live = peer_view.versions[server] == version;
                     let is_missing = view.versions[server] < version;
-                    assert!(!is_live || !is_missing || entry.lsn > kept.seen, "{kept:?} {entry:?}");
+                    assert!(
+                        !is_live || !is_missing || entry.lsn > kept.seen,
+                        "{kept:?} {entry:?}"
+                    );
                 }
             }
             assert!(
-                view.versions.iter().zip(&self.newest).all(|((_, held), newest)| held <= newest)
+                view.versions
+                    .iter()
+                    .zip(&self.newest)
+                    .all(|((_, held), newest)| held <= newest)
             );
         }
     }
@@ -163,7 +188,14 @@ proptest! {
 fn cost_follows_changes_and_not_servers() {
     for mode in [GossipMode::Push, GossipMode::Pull, GossipMode::PushPull] {
         let bytes = [100, 1_000, 10_000].map(|servers| {
-            let mut lab = Lab::new(2, servers, GossipConfig { mode, ..GossipConfig::default() });
+            let mut lab = Lab::new(
+                2,
+                servers,
+                GossipConfig {
+                    mode,
+                    ..GossipConfig::default()
+                },
+            );
             (0..servers).for_each(|server| lab.report(server, server as usize % 2));
             lab.settle();
             (0..10).for_each(|server| lab.report(server, server as usize % 2));
@@ -178,5 +210,8 @@ fn dead_entries_do_not_pile_up() {
     let mut lab = Lab::new(2, 100, GossipConfig::default());
     (0..100_000).for_each(|change| lab.report(change % 100, 0));
     let length = lab.nodes[0].1.log.entries.len();
-    assert!((100..=200).contains(&length), "{length} entries for 100 servers");
+    assert!(
+        (100..=200).contains(&length),
+        "{length} entries for 100 servers"
+    );
 }

@@ -141,7 +141,11 @@ impl Checks {
 
     /// The next control step after `quantum` in which there is something to do.
     pub fn next_due(&self, quantum: u64) -> Option<u64> {
-        if self.has_ended() { Some(quantum + 1) } else { self.timers.next_due() }
+        if self.has_ended() {
+            Some(quantum + 1)
+        } else {
+            self.timers.next_due()
+        }
     }
 
     /// Whether there is anything new since the last control step.
@@ -159,14 +163,24 @@ impl Checks {
         let checked = &mut self.servers[server.index()];
         checked.due_ns = due_ns;
         checked.turn = checked.turn.wrapping_add(1);
-        let timer = Timer { kind: Kind::Send, entity: server.0, number: checked.turn };
-        self.timers.push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
+        let timer = Timer {
+            kind: Kind::Send,
+            entity: server.0,
+            number: checked.turn,
+        };
+        self.timers
+            .push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
     }
 
     fn plan_round(&mut self, setup: &Setup, round: u32, due_ns: Nanos, quantum: u64) {
         self.rounds[round as usize].next_ns = due_ns;
-        let timer = Timer { kind: Kind::Round, entity: round, number: 0 };
-        self.timers.push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
+        let timer = Timer {
+            kind: Kind::Round,
+            entity: round,
+            number: 0,
+        };
+        self.timers
+            .push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
     }
 
     /// A server answers the check `number`.
@@ -174,14 +188,24 @@ impl Checks {
         let checked = &mut self.servers[server.index()];
         if checked.awaited == number && at_ns <= checked.limit_ns {
             checked.awaited = 0;
-            self.ended.push(Ended { server, number, at_ns, status: Some(status) });
+            self.ended.push(Ended {
+                server,
+                number,
+                at_ns,
+                status: Some(status),
+            });
         }
     }
 
     /// The connection to a server is found broken.
     pub fn lose(&mut self, server: ServerId, at_ns: Nanos) {
         if let NextCheck::Reconnect(_) = self.config.next {
-            self.ended.push(Ended { server, number: 0, at_ns, status: None });
+            self.ended.push(Ended {
+                server,
+                number: 0,
+                at_ns,
+                status: None,
+            });
         }
     }
 
@@ -190,7 +214,11 @@ impl Checks {
         if let NextCheck::Reconnect(_) = self.config.next {
             let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
             let told_ns = quantum * setup.ticks.quantum_ns + delay_ns;
-            let timer = Timer { kind: Kind::Break, entity: server.0, number: 0 };
+            let timer = Timer {
+                kind: Kind::Break,
+                entity: server.0,
+                number: 0,
+            };
             self.timers.push(setup.ticks.quantum_from(told_ns), timer);
         }
     }
@@ -198,7 +226,9 @@ impl Checks {
     /// What has ended since the last control step, by server.
     pub fn take_ended(&mut self, setup: &Setup, quantum: u64) -> Vec<Ended> {
         for (server, at_ns) in std::mem::take(&mut self.taken_out) {
-            let Checked { awaited, due_ns, .. } = self.servers[server.index()];
+            let Checked {
+                awaited, due_ns, ..
+            } = self.servers[server.index()];
             // HAProxy: a check that is due later comes forward.
             if let Some(fast_ns) = self.config.fast_interval_ns
                 && awaited == 0
@@ -209,7 +239,12 @@ impl Checks {
         }
         self.timers.take(quantum, &mut self.due);
         self.due.sort_unstable();
-        for &Timer { kind, entity, number } in &self.due {
+        for &Timer {
+            kind,
+            entity,
+            number,
+        } in &self.due
+        {
             let at_ns = match kind {
                 Kind::Expire if self.servers[entity as usize].awaited == number => {
                     self.servers[entity as usize].awaited = 0;
@@ -218,7 +253,12 @@ impl Checks {
                 Kind::Break => quantum * setup.ticks.quantum_ns,
                 _ => continue,
             };
-            self.ended.push(Ended { server: ServerId(entity), number, at_ns, status: None });
+            self.ended.push(Ended {
+                server: ServerId(entity),
+                number,
+                at_ns,
+                status: None,
+            });
         }
         let mut ended = std::mem::take(&mut self.ended);
         ended.sort_unstable();
@@ -227,8 +267,19 @@ impl Checks {
 
     /// Counts a result, and plans the next check. Returns whether the server is `out` from now on, if that changes.
     pub fn count(&mut self, setup: &Setup, quantum: u64, ended: &Ended, out: bool) -> Option<bool> {
-        let Ended { server, number, at_ns, status } = *ended;
-        let HealthChecks { next, fall, fall_on_errors, rise, .. } = self.config;
+        let Ended {
+            server,
+            number,
+            at_ns,
+            status,
+        } = *ended;
+        let HealthChecks {
+            next,
+            fall,
+            fall_on_errors,
+            rise,
+            ..
+        } = self.config;
         let checked = &mut self.servers[server.index()];
         if number == 0 && (out || checked.awaited != 0) {
             // It is known, and the connection is being tried again.
@@ -238,7 +289,11 @@ impl Checks {
         let is_void = std::mem::take(&mut checked.is_void);
         let is_first = std::mem::take(&mut checked.is_new);
         let streak = &mut checked.streak;
-        *streak = if passed { (*streak).max(0) + 1 } else { (*streak).min(0) - 1 };
+        *streak = if passed {
+            (*streak).max(0) + 1
+        } else {
+            (*streak).min(0) - 1
+        };
         let in_a_row = *streak;
         let streak = streak.unsigned_abs();
         let limit = match (status, next) {
@@ -256,8 +311,15 @@ impl Checks {
                 self.plan(setup, server, at_ns + wait_ns, quantum);
             }
             NextCheck::Rounds => {
-                let round = self.rounds.iter().position(|round| round.current == Some(server.0));
-                let turn = |round| Timer { kind: Kind::Turn, entity: round as u32, number: 0 };
+                let round = self
+                    .rounds
+                    .iter()
+                    .position(|round| round.current == Some(server.0));
+                let turn = |round| Timer {
+                    kind: Kind::Turn,
+                    entity: round as u32,
+                    number: 0,
+                };
                 self.due.extend(round.map(turn));
             }
             NextCheck::Reconnect(_) if passed => {}
@@ -278,7 +340,12 @@ impl Checks {
         is_out: impl Fn(ServerId) -> Option<bool>,
     ) -> u64 {
         let before = self.sent.len();
-        for Timer { kind, entity, number } in std::mem::take(&mut self.due) {
+        for Timer {
+            kind,
+            entity,
+            number,
+        } in std::mem::take(&mut self.due)
+        {
             match kind {
                 Kind::Round => {
                     let is_in = |&server: &u32| is_out(ServerId(server)) == Some(entity == 1);
@@ -315,7 +382,11 @@ impl Checks {
         round: u32,
         is_out: &impl Fn(ServerId) -> Option<bool>,
     ) {
-        let Round { left, current, next_ns } = &mut self.rounds[round as usize];
+        let Round {
+            left,
+            current,
+            next_ns,
+        } = &mut self.rounds[round as usize];
         *current = None;
         while let Some(server) = left.pop() {
             if is_out(ServerId(server)).is_some() {
@@ -335,8 +406,13 @@ impl Checks {
         let limit_ns = sent_ns + self.config.timeout_ns;
         let checked = &mut self.servers[server.index()];
         (checked.awaited, checked.limit_ns) = (number, limit_ns);
-        let timer = Timer { kind: Kind::Expire, entity: server.0, number };
-        self.timers.push(setup.ticks.quantum_from(limit_ns).max(quantum + 1), timer);
+        let timer = Timer {
+            kind: Kind::Expire,
+            entity: server.0,
+            number,
+        };
+        self.timers
+            .push(setup.ticks.quantum_from(limit_ns).max(quantum + 1), timer);
         let arrival_ns = sent_ns + setup.to_server_ns(self.node, server.0, &mut self.stream);
         let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
         let check = Dispatch::new(0, self.node, server.0, number, Message::Check(delay_ns));
@@ -371,11 +447,26 @@ mod tests {
     #[test]
     fn results_in_a_row_take_a_server_out_and_back() {
         for (settings, is_new, results, expected) in [
-            ("{ interval = '1s' }", false, "++--+---+-++-+", "iiiiiiiooooiii"),
-            ("{ interval = '1s', fall_on_errors = 1 }", false, "+-e-+e+-+++", "iioooooooii"),
+            (
+                "{ interval = '1s' }",
+                false,
+                "++--+---+-++-+",
+                "iiiiiiiooooiii",
+            ),
+            (
+                "{ interval = '1s', fall_on_errors = 1 }",
+                false,
+                "+-e-+e+-+++",
+                "iioooooooii",
+            ),
             // The first check of a new server decides alone.
             ("{ interval = '1s' }", true, "-+++--", "ooiiii"),
-            ("{ interval = '1s', new_servers = 'out' }", true, "+--", "iii"),
+            (
+                "{ interval = '1s', new_servers = 'out' }",
+                true,
+                "+--",
+                "iii",
+            ),
         ] {
             let setup = Setup::new(&fleet(&format!("health_checks = {settings}")), 0, 0);
             let config = setup.health.health_checks.expect("given");
@@ -388,11 +479,20 @@ mod tests {
                     'e' => Some(Status::Failed),
                     _ => None,
                 };
-                let ended = Ended { server, number: 1, at_ns: 0, status };
+                let ended = Ended {
+                    server,
+                    number: 1,
+                    at_ns: 0,
+                    status,
+                };
                 out = checks.count(&setup, 0, &ended, out).unwrap_or(out);
                 if out { 'o' } else { 'i' }
             };
-            assert_eq!(results.chars().map(see).collect::<String>(), expected, "{settings}");
+            assert_eq!(
+                results.chars().map(see).collect::<String>(),
+                expected,
+                "{settings}"
+            );
         }
     }
 }

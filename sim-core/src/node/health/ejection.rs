@@ -80,7 +80,11 @@ impl Ejections {
         let record = &mut self.servers[server.index()];
         record.good += u32::from(good);
         record.bad += u32::from(!good);
-        record.failures_in_a_row = if good { 0 } else { record.failures_in_a_row + 1 };
+        record.failures_in_a_row = if good {
+            0
+        } else {
+            record.failures_in_a_row + 1
+        };
         if record.trial == Trial::Sent(sent_ns) {
             self.release(server);
             if good {
@@ -120,7 +124,9 @@ impl Ejections {
     }
 
     fn eject(&mut self, server: ServerId, at_ns: Nanos, known: u32) -> bool {
-        let OutlierEjection { cap, max_ejected, .. } = self.config;
+        let OutlierEjection {
+            cap, max_ejected, ..
+        } = self.config;
         let most = max_ejected * f64::from(known);
         let out = self.ejected.len() as f64;
         let fits = match cap {
@@ -162,19 +168,31 @@ impl Ejections {
     /// The quantum in which the present interval ends, or a trial may begin.
     pub fn due(&self, setup: &Setup) -> u64 {
         let has_trials = self.config.ends == EjectionEnd::Trial;
-        let out = self.ejected.iter().filter(|_| has_trials).map(|&s| &self.servers[s as usize]);
-        let over = out.filter(|record| record.trial == Trial::None).map(|record| record.until_ns);
-        setup.ticks.quantum_from(over.fold(self.next_look_ns, Nanos::min))
+        let out = self
+            .ejected
+            .iter()
+            .filter(|_| has_trials)
+            .map(|&s| &self.servers[s as usize]);
+        let over = out
+            .filter(|record| record.trial == Trial::None)
+            .map(|record| record.until_ns);
+        setup
+            .ticks
+            .quantum_from(over.fold(self.next_look_ns, Nanos::min))
     }
 
     pub fn look(&mut self, now_ns: Nanos, known: u32) -> Decision {
         let mut decision = Decision::default();
         let is_sweep = self.next_look_ns <= now_ns;
         let over = |server: &u32| {
-            let Record { until_ns, trial, .. } = self.servers[*server as usize];
+            let Record {
+                until_ns, trial, ..
+            } = self.servers[*server as usize];
             until_ns <= now_ns && trial == Trial::None
         };
-        decision.back.extend(self.ejected.iter().copied().filter(over).map(ServerId));
+        decision
+            .back
+            .extend(self.ejected.iter().copied().filter(over).map(ServerId));
         if self.config.ends == EjectionEnd::Trial {
             for server in &decision.back {
                 self.servers[server.index()].trial = Trial::Open;
@@ -194,10 +212,15 @@ impl Ejections {
             }
         }
         if self.config.ends == EjectionEnd::Sweep {
-            decision.back.iter().for_each(|server| _ = self.ejected.remove(&server.0));
+            decision
+                .back
+                .iter()
+                .for_each(|server| _ = self.ejected.remove(&server.0));
         }
         decision.out = self.outliers();
-        decision.out.retain(|&server| self.eject(server, now_ns, known));
+        decision
+            .out
+            .retain(|&server| self.eject(server, now_ns, known));
         for record in &mut self.servers {
             (record.good, record.bad) = (0, 0);
         }
@@ -206,17 +229,34 @@ impl Ejections {
 
     /// Servers in use with too low a success rate, in order.
     fn outliers(&self) -> Vec<ServerId> {
-        let OutlierEjection { success_rate, failure_share, .. } = self.config;
+        let OutlierEjection {
+            success_rate,
+            failure_share,
+            ..
+        } = self.config;
         let rates = |min_requests: u32, min_hosts: u32| -> Vec<(ServerId, f64)> {
-            let counted = (0..).map(ServerId).zip(&self.servers).filter(|(server, record)| {
-                !self.ejected.contains(&server.0) && record.good + record.bad >= min_requests
-            });
+            let counted = (0..)
+                .map(ServerId)
+                .zip(&self.servers)
+                .filter(|(server, record)| {
+                    !self.ejected.contains(&server.0) && record.good + record.bad >= min_requests
+                });
             let rate = |r: &Record| f64::from(r.good) / f64::from(r.good + r.bad);
-            let rates: Vec<_> = counted.map(|(server, record)| (server, rate(record))).collect();
-            if rates.len() < min_hosts as usize { Vec::new() } else { rates }
+            let rates: Vec<_> = counted
+                .map(|(server, record)| (server, rate(record)))
+                .collect();
+            if rates.len() < min_hosts as usize {
+                Vec::new()
+            } else {
+                rates
+            }
         };
         let below = |rates: Vec<(ServerId, f64)>, floor: f64| -> Vec<ServerId> {
-            rates.into_iter().filter(|&(_, rate)| rate < floor).map(|(server, _)| server).collect()
+            rates
+                .into_iter()
+                .filter(|&(_, rate)| rate < floor)
+                .map(|(server, _)| server)
+                .collect()
         };
         let mut outliers = success_rate.map_or_else(Vec::new, |rule| {
             let rates = rates(rule.min_requests, rule.min_hosts);
@@ -260,9 +300,14 @@ mod tests {
             max_time_ns: 400,
             ..setup.health.outlier_ejection.expect("given")
         };
-        let stream =
-            setup.node_stream(crate::base::rng::Purpose::Policy, crate::base::ids::NodeId(0));
-        Ejections { next_look_ns: 100, ..Ejections::new(&setup, &config, stream) }
+        let stream = setup.node_stream(
+            crate::base::rng::Purpose::Policy,
+            crate::base::ids::NodeId(0),
+        );
+        Ejections {
+            next_look_ns: 100,
+            ..Ejections::new(&setup, &config, stream)
+        }
     }
 
     fn fail(ejections: &mut Ejections, server: u32, at_ns: Nanos, known: u32) -> bool {
@@ -283,7 +328,9 @@ mod tests {
                 let mut ejections = ejections(&format!(
                     "servers.0.count = 20\noutlier_ejection.max_ejected = 0.1\noutlier_ejection.cap = '{cap}'"
                 ));
-                let out = (0..servers).filter(|&s| fail(&mut ejections, s, 7, servers)).count();
+                let out = (0..servers)
+                    .filter(|&s| fail(&mut ejections, s, 7, servers))
+                    .count();
                 assert_eq!(out, expected, "{cap} of {servers}");
             }
         }
@@ -299,8 +346,15 @@ mod tests {
             (0, "---", "   "), // It is ejected already.
             (2, "--", "  "),
         ] {
-            let count = |c| ejections.count(ServerId(server), c == '+', [7, 7], 10).is_some();
-            let ejected = outcomes.chars().map(count).map(|out| if out { 'x' } else { ' ' });
+            let count = |c| {
+                ejections
+                    .count(ServerId(server), c == '+', [7, 7], 10)
+                    .is_some()
+            };
+            let ejected = outcomes
+                .chars()
+                .map(count)
+                .map(|out| if out { 'x' } else { ' ' });
             assert_eq!(ejected.collect::<String>(), expected, "{server}");
         }
     }
@@ -308,9 +362,11 @@ mod tests {
     /// Times out of use [ns]. A sweep comes every 100 ns; four of them forgive four ejections.
     #[test]
     fn ejections_get_longer_and_are_forgiven() {
-        for (growth, expected_ns) in
-            [("linear", [200, 300, 400, 400]), ("double", [200, 300, 400, 400]), ("none", [200; 4])]
-        {
+        for (growth, expected_ns) in [
+            ("linear", [200, 300, 400, 400]),
+            ("double", [200, 300, 400, 400]),
+            ("none", [200; 4]),
+        ] {
             let mut ejections = ejections(&format!("outlier_ejection.growth = '{growth}'"));
             let mut now_ns = 0;
             for expected_ns in expected_ns.into_iter().chain([200]) {
@@ -338,12 +394,18 @@ mod tests {
         assert!(fail(&mut ejections, 4, 0, 10));
         assert_eq!(ejections.look(149, 10).back, []);
         assert_eq!(ejections.look(150, 10).back, [server]);
-        assert_eq!([160, 161].map(|at_ns| ejections.send(server, at_ns)), [true, false]);
+        assert_eq!(
+            [160, 161].map(|at_ns| ejections.send(server, at_ns)),
+            [true, false]
+        );
         // An attempt from before decides nothing.
         assert_eq!(ejections.count(server, true, [0, 170], 10), None);
         assert_eq!(ejections.count(server, false, [160, 170], 10), Some(true));
         // The second time is twice as long.
-        assert_eq!([469, 470].map(|ns| ejections.look(ns, 10).back.len()), [0, 1]);
+        assert_eq!(
+            [469, 470].map(|ns| ejections.look(ns, 10).back.len()),
+            [0, 1]
+        );
         assert!(ejections.send(server, 480) && ejections.abandon(server, 480));
         assert_eq!(ejections.look(490, 10).back, [server]);
         assert!(ejections.send(server, 500));
@@ -373,9 +435,24 @@ mod tests {
                     assert_eq!(ejections.count(server, is_good, [1, 1], 10), None);
                 }
             }
-            let out = if is_out { vec![ServerId(3)] } else { Vec::new() };
-            assert_eq!(ejections.look(100, 10), Decision { back: Vec::new(), out }, "{settings}");
-            assert_eq!(ejections.look(200, 10), Decision::default(), "no responses, no rates");
+            let out = if is_out {
+                vec![ServerId(3)]
+            } else {
+                Vec::new()
+            };
+            assert_eq!(
+                ejections.look(100, 10),
+                Decision {
+                    back: Vec::new(),
+                    out
+                },
+                "{settings}"
+            );
+            assert_eq!(
+                ejections.look(200, 10),
+                Decision::default(),
+                "no responses, no rates"
+            );
         }
     }
 }

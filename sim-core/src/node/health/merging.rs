@@ -18,7 +18,12 @@ pub struct Merging {
 
 impl Merging {
     pub const fn new(window_ns: Nanos) -> Self {
-        Self { window_ns, told_ns: None, due_ns: None, untold: BTreeMap::new() }
+        Self {
+            window_ns,
+            told_ns: None,
+            due_ns: None,
+            untold: BTreeMap::new(),
+        }
     }
 
     pub fn reset(&mut self) {
@@ -31,9 +36,18 @@ impl Merging {
 
     /// Told at once, unless others were within the window.
     pub fn note(&mut self, server: ServerId, reasons: Reasons, at_ns: Nanos) {
-        let is_soon = self.told_ns.is_some_and(|told_ns| at_ns <= told_ns + self.window_ns);
-        let due_ns = if is_soon { at_ns + self.window_ns } else { at_ns };
-        self.due_ns = Some(self.due_ns.map_or(due_ns, |earlier_ns| earlier_ns.min(due_ns)));
+        let is_soon = self
+            .told_ns
+            .is_some_and(|told_ns| at_ns <= told_ns + self.window_ns);
+        let due_ns = if is_soon {
+            at_ns + self.window_ns
+        } else {
+            at_ns
+        };
+        self.due_ns = Some(
+            self.due_ns
+                .map_or(due_ns, |earlier_ns| earlier_ns.min(due_ns)),
+        );
         self.untold.insert(server.0, reasons);
     }
 

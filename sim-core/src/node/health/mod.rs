@@ -6,7 +6,7 @@ pub mod ejection;
 pub mod merging;
 pub mod pacing;
 pub mod rules;
-pub mod track;
 pub mod slow_start;
+pub mod track;
 
 pub use rules::HealthRules;

@@ -24,7 +24,10 @@ pub struct Pacing {
 
 impl Pacing {
     pub fn new(setup: &Setup) -> Self {
-        Self { nodes: setup.nodes, shares: BTreeMap::new() }
+        Self {
+            nodes: setup.nodes,
+            shares: BTreeMap::new(),
+        }
     }
 
     /// A waiting request was sent to a server with `room` free slots.

@@ -55,17 +55,30 @@ pub struct HealthRules {
 
 /// The bad requests that count against their servers.
 fn client_errors(setup: &Setup) -> &[Planned<u32>] {
-    let counts = setup.health.outlier_ejection.as_ref().is_some_and(|own| own.client_errors);
-    if counts { &setup.plan.bad_requests } else { &[] }
+    let counts = setup
+        .health
+        .outlier_ejection
+        .as_ref()
+        .is_some_and(|own| own.client_errors);
+    if counts {
+        &setup.plan.bad_requests
+    } else {
+        &[]
+    }
 }
 
 impl HealthRules {
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         let health = &setup.health;
-        let checks = health.health_checks.as_ref().map(|c| Checks::new(setup, c, node));
+        let checks = health
+            .health_checks
+            .as_ref()
+            .map(|c| Checks::new(setup, c, node));
         let stream = || setup.node_stream(Purpose::Ejection, node);
-        let ejections =
-            health.outlier_ejection.as_ref().map(|e| Ejections::new(setup, e, stream()));
+        let ejections = health
+            .outlier_ejection
+            .as_ref()
+            .map(|e| Ejections::new(setup, e, stream()));
         let slow_start = health.discovery.slow_start.as_ref();
         let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
         let judges = checks.is_some() || ejections.is_some();
@@ -86,12 +99,16 @@ impl HealthRules {
 
     /// Selects the subset again. Returns the servers that the node forgets.
     pub fn select_subset(&mut self, setup: &Setup, quantum: u64, view: &mut View) -> Vec<ServerId> {
-        let Some(subset) = &mut self.subset else { return Vec::new() };
+        let Some(subset) = &mut self.subset else {
+            return Vec::new();
+        };
         let (left, entered) = view.narrow(subset.pick(setup, subset::listed(setup, quantum)));
         for &server in &left {
             self.track.forget(quantum * setup.ticks.quantum_ns, server);
         }
-        self.track.entered.extend(entered.iter().map(|server| (server.0, quantum)));
+        self.track
+            .entered
+            .extend(entered.iter().map(|server| (server.0, quantum)));
         for report in name_service::known(setup, quantum) {
             let server = ServerId(report.server);
             if entered.contains(&server) && view.merge(&report) {
@@ -113,13 +130,26 @@ impl HealthRules {
         let due = first(self.unsettled.then_some(quantum + 1))
             .min(first(self.track.look_due))
             .min(first(
-                client_errors(setup).iter().map(|own| own.quantum).find(|own| *own > quantum),
+                client_errors(setup)
+                    .iter()
+                    .map(|own| own.quantum)
+                    .find(|own| *own > quantum),
             ))
-            .min(first(self.checks.as_ref().and_then(|checks| checks.next_due(quantum))))
+            .min(first(
+                self.checks
+                    .as_ref()
+                    .and_then(|checks| checks.next_due(quantum)),
+            ))
             .min(first(self.tombstones.first().map(|&(quantum, _)| quantum)))
-            .min(first(self.ejections.as_ref().map(|ejections| ejections.due(setup))))
+            .min(first(
+                self.ejections
+                    .as_ref()
+                    .map(|ejections| ejections.due(setup)),
+            ))
             .min(first(self.merging.as_ref().and_then(|merging| {
-                merging.due_ns.map(|due_ns| setup.ticks.quantum_from(due_ns))
+                merging
+                    .due_ns
+                    .map(|due_ns| setup.ticks.quantum_from(due_ns))
             })));
         (due < u64::MAX).then(|| due.max(quantum + 1))
     }
@@ -144,7 +174,10 @@ impl HealthRules {
     }
 
     fn count_client_errors(&mut self, now: &Now<'_>, view: &mut View) {
-        for bad in client_errors(now.setup).iter().filter(|bad| bad.quantum == now.quantum) {
+        for bad in client_errors(now.setup)
+            .iter()
+            .filter(|bad| bad.quantum == now.quantum)
+        {
             for server in
                 (bad.first..bad.end).flat_map(|id| (0..bad.change).map(move |_| ServerId(id)))
             {
@@ -163,8 +196,16 @@ impl HealthRules {
     /// A heartbeat has been merged into the view.
     fn hear(&mut self, now: &Now<'_>, heard: &Heard, view: &mut View) {
         self.track.hear(now, heard, view);
-        let Heard { server, reasons: before, stamp, .. } = *heard;
-        if let Some(checks) = self.checks.as_mut().filter(|_| before.has(Reasons::UNKNOWN))
+        let Heard {
+            server,
+            reasons: before,
+            stamp,
+            ..
+        } = *heard;
+        if let Some(checks) = self
+            .checks
+            .as_mut()
+            .filter(|_| before.has(Reasons::UNKNOWN))
             && checks.welcome(now.setup, server, now.quantum)
         {
             view.bar(server, Reasons::CHECKS_FAILED);
@@ -176,13 +217,17 @@ impl HealthRules {
         }
         if reasons.has(Reasons::GONE) && !before.has(Reasons::GONE) {
             let ttl_ns = now.setup.health.discovery.tombstone_ttl_ns;
-            self.tombstones.insert((now.setup.ticks.quantum_from(now.ns() + ttl_ns), server.0));
+            self.tombstones
+                .insert((now.setup.ticks.quantum_from(now.ns() + ttl_ns), server.0));
         }
     }
 
     /// The slow starts, while any are under way.
     pub fn slow_starts(&self, now_ns: Nanos) -> Option<&dyn view::SlowStart> {
-        let starts = self.warming.as_ref().filter(|warming| warming.are_under_way(now_ns))?;
+        let starts = self
+            .warming
+            .as_ref()
+            .filter(|warming| warming.are_under_way(now_ns))?;
         Some(starts)
     }
 
@@ -203,8 +248,14 @@ impl HealthRules {
     fn judge(&mut self, view: &mut View, server: ServerId, change: (Reasons, bool), at_ns: Nanos) {
         let (reason, is_out) = change;
         if let Some(merging) = &mut self.merging {
-            let reasons = merging.untold(server).unwrap_or_else(|| view.reasons(server));
-            let reasons = if is_out { reasons.with(reason) } else { reasons.without(reason) };
+            let reasons = merging
+                .untold(server)
+                .unwrap_or_else(|| view.reasons(server));
+            let reasons = if is_out {
+                reasons.with(reason)
+            } else {
+                reasons.without(reason)
+            };
             merging.note(server, reasons, at_ns);
         } else if is_out {
             view.bar(server, reason);
@@ -214,7 +265,10 @@ impl HealthRules {
     }
 
     fn tell(&mut self, now: &Now<'_>, view: &mut View) {
-        let due = self.merging.as_mut().map(|merging| merging.take_due(now.ns()));
+        let due = self
+            .merging
+            .as_mut()
+            .map(|merging| merging.take_due(now.ns()));
         for (server, reasons) in due.into_iter().flatten() {
             let before = view.known_state(ServerId(server));
             if before.reasons.has(Reasons::UNKNOWN) {
@@ -237,7 +291,9 @@ impl HealthRules {
         if let Some(connections) = &mut self.connections {
             connections.follow(now, self.node);
         }
-        let Some(checks) = &mut self.checks else { return };
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
         for &(server, up) in &now.truth.changed {
             if !up && !now.truth.is_leaving(server) && now.ends_connections(self.node, server) {
                 checks.lose_soon(now.setup, server, now.quantum);
@@ -247,11 +303,15 @@ impl HealthRules {
 
     /// Counts the health checks that have ended, and sends those that are due.
     fn check(&mut self, now: &Now<'_>, view: &mut View) {
-        let Some(checks) = &mut self.checks else { return };
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
         for ended in checks.take_ended(now.setup, now.quantum) {
             self.checked(now, &ended, view);
         }
-        let Some(checks) = &mut self.checks else { return };
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
         let is_out = |server| {
             let reasons = view.reasons(server);
             let is_asked = self.is_running && !reasons.has(Reasons::UNUSABLE);
@@ -264,14 +324,26 @@ impl HealthRules {
     fn checked(&mut self, now: &Now<'_>, ended: &Ended, view: &mut View) {
         let server = ended.server;
         let before = view.known_state(server);
-        let untold = self.merging.as_ref().and_then(|merging| merging.untold(server));
+        let untold = self
+            .merging
+            .as_ref()
+            .and_then(|merging| merging.untold(server));
         let is_out = untold.unwrap_or(before.reasons).has(Reasons::CHECKS_FAILED);
-        let ends = now.setup.health.health_checks.is_some_and(|checks| checks.end_ejections);
-        let ejections = self.ejections.as_mut().filter(|ejections| !ejections.end_by_checks());
+        let ends = now
+            .setup
+            .health
+            .health_checks
+            .is_some_and(|checks| checks.end_ejections);
+        let ejections = self
+            .ejections
+            .as_mut()
+            .filter(|ejections| !ejections.end_by_checks());
         if ended.passed() && ends && ejections.is_some_and(|ejections| ejections.release(server)) {
             self.judge(view, server, (Reasons::EJECTED, false), now.ns());
         }
-        let Some(checks) = &mut self.checks else { return };
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
         let change = checks.count(now.setup, now.quantum, ended, is_out);
         let Some(is_out) = change.filter(|_| !before.reasons.has(Reasons::UNUSABLE)) else {
             return;
@@ -300,7 +372,9 @@ impl HealthRules {
         at_ns: Nanos,
         meters: &mut NodeResult,
     ) -> bool {
-        let Some(connections) = &mut self.connections else { return false };
+        let Some(connections) = &mut self.connections else {
+            return false;
+        };
         let opening = connections.send(setup, connection, server, at_ns);
         meters.connections += u64::from(opening != Opening::None);
         opening == Opening::Paid
@@ -361,7 +435,9 @@ impl HealthRules {
     /// Ejects servers for their success rate, and ends ejections.
     fn look(&mut self, now: &Now<'_>, view: &mut View) {
         let is_due = |ejections: &&mut Ejections| ejections.due(now.setup) <= now.quantum;
-        let Some(ejections) = self.ejections.as_mut().filter(is_due) else { return };
+        let Some(ejections) = self.ejections.as_mut().filter(is_due) else {
+            return;
+        };
         let decision = ejections.look(now.ns(), view.known());
         for server in decision.back {
             self.judge(view, server, (Reasons::EJECTED, false), now.ns());
@@ -373,7 +449,10 @@ impl HealthRules {
 
     fn eject(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
         self.track.detection.ejections += 1;
-        let lasts = self.ejections.as_ref().is_some_and(Ejections::end_by_checks);
+        let lasts = self
+            .ejections
+            .as_ref()
+            .is_some_and(Ejections::end_by_checks);
         let mut reason = Reasons::EJECTED;
         if let Some(checks) = self.checks.as_mut().filter(|_| lasts) {
             checks.take_out(server, at_ns);
@@ -396,7 +475,8 @@ impl HealthRules {
             self.freed.extend(view.silent(now.oldest_live()));
         }
         self.panics = panics;
-        self.freed.extend(view.waive(if panics { JUDGED } else { Reasons::NONE }));
+        self.freed
+            .extend(view.waive(if panics { JUDGED } else { Reasons::NONE }));
     }
 
     /// An attempt that was sent at `sent_ns` has ended; `status` is `None` after a timeout.
@@ -422,7 +502,9 @@ impl HealthRules {
             return self.abandon(server, sent_ns);
         }
         if let Some(Status::Refused | Status::Lost) = status {
-            self.checks.iter_mut().for_each(|checks| checks.lose(server, at_ns));
+            self.checks
+                .iter_mut()
+                .for_each(|checks| checks.lose(server, at_ns));
             self.connections.iter_mut().for_each(|all| all.lose(server));
         }
         if let (Some(pacing), Some(_)) = (&self.pacing, status) {
@@ -439,7 +521,9 @@ impl HealthRules {
         [sent_ns, at_ns]: [Nanos; 2],
         view: &mut View,
     ) {
-        let Some(ejections) = &mut self.ejections else { return };
+        let Some(ejections) = &mut self.ejections else {
+            return;
+        };
         match ejections.count(server, is_ok, [sent_ns, at_ns], view.known()) {
             Some(true) => self.eject(server, at_ns, view),
             Some(false) => self.judge(view, server, (Reasons::EJECTED, false), at_ns),

@@ -24,7 +24,12 @@ pub struct SlowStarts {
 impl SlowStarts {
     pub fn new(setup: &Setup, config: &SlowStart, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::SlowStart, node);
-        Self { config: *config, stream, since_ns: BTreeMap::new(), until_ns: 0 }
+        Self {
+            config: *config,
+            stream,
+            since_ns: BTreeMap::new(),
+            until_ns: 0,
+        }
     }
 
     pub fn begin(&mut self, server: ServerId, now_ns: Nanos) {
@@ -49,8 +54,14 @@ impl SlowStarts {
 
 impl view::SlowStart for SlowStarts {
     fn weight_share(&self, server: ServerId, now_ns: Nanos) -> f64 {
-        let Some(&since_ns) = self.since_ns.get(&server.0) else { return 1.0 };
+        let Some(&since_ns) = self.since_ns.get(&server.0) else {
+            return 1.0;
+        };
         let passed_ns = now_ns.saturating_sub(since_ns);
-        if passed_ns < self.config.window_ns { self.config.share(passed_ns) } else { 1.0 }
+        if passed_ns < self.config.window_ns {
+            self.config.share(passed_ns)
+        } else {
+            1.0
+        }
     }
 }

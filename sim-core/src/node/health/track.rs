@@ -82,12 +82,21 @@ impl Now<'_> {
 impl DetectionTracker {
     /// A heartbeat has been merged into the view.
     pub fn hear(&mut self, now: &Now<'_>, heard: &Heard, view: &View) {
-        let Heard { server, reasons, stamp, .. } = *heard;
+        let Heard {
+            server,
+            reasons,
+            stamp,
+            ..
+        } = *heard;
         if reasons.has(Reasons::UNKNOWN) {
             let entered = self.entered.remove(&server.0).unwrap_or(0);
-            let since = u64::from(now.truth.since(server)).max(self.started).max(entered);
+            let since = u64::from(now.truth.since(server))
+                .max(self.started)
+                .max(entered);
             let quanta = now.quantum.saturating_sub(since);
-            self.detection.discovery_ns.push(quanta * now.setup.ticks.quantum_ns);
+            self.detection
+                .discovery_ns
+                .push(quanta * now.setup.ticks.quantum_ns);
         }
         let silent_ns = now.silent_ns(stamp);
         if reasons.is_empty()
@@ -117,7 +126,9 @@ impl DetectionTracker {
     fn note_silence(&mut self, now: &Now<'_>, known: &Heard) {
         let silent_ns = now.silent_ns(known.stamp);
         if silent_ns < now.ns()
-            && !known.reasons.has(Reasons::UNUSABLE.with(Reasons::CHECKS_FAILED))
+            && !known
+                .reasons
+                .has(Reasons::UNUSABLE.with(Reasons::CHECKS_FAILED))
         {
             self.mistaken.entry(known.server.0).or_insert(silent_ns);
         }
@@ -132,7 +143,9 @@ impl DetectionTracker {
 
     fn detect(&mut self, now: &Now<'_>, server: ServerId, at_ns: Nanos, down: u64) {
         let down_ns = down * now.setup.ticks.quantum_ns;
-        self.detection.detection_ns.push(at_ns.saturating_sub(down_ns));
+        self.detection
+            .detection_ns
+            .push(at_ns.saturating_sub(down_ns));
         self.pending.remove(&server.0);
     }
 
@@ -198,16 +211,24 @@ impl DetectionTracker {
 
     /// Ends a pending change if the view shows it.
     fn look(&mut self, now: &Now<'_>, view: &View, server: ServerId) {
-        let Some(&(up, since)) = self.pending.get(&server.0) else { return };
+        let Some(&(up, since)) = self.pending.get(&server.0) else {
+            return;
+        };
         if now.is_available(view, server) != up {
             return;
         }
         if up {
-            self.detection.recovery_ns.push(now.ns() - since * now.setup.ticks.quantum_ns);
+            self.detection
+                .recovery_ns
+                .push(now.ns() - since * now.setup.ticks.quantum_ns);
             self.pending.remove(&server.0);
         } else {
             let stamp = view.states[server].sent_quantum;
-            let at_ns = if stamp == BARRED { now.ns() } else { now.silent_ns(stamp) };
+            let at_ns = if stamp == BARRED {
+                now.ns()
+            } else {
+                now.silent_ns(stamp)
+            };
             self.detect(now, server, at_ns, since);
         }
     }
@@ -221,7 +242,10 @@ impl DetectionTracker {
     /// The node stops, or the run ends. False failures last until now.
     pub fn stop(&mut self, now: &Now<'_>, view: &View) {
         let oldest_live = now.oldest_live();
-        for (server, _) in view.states.iter().filter(|(_, state)| state.sent_quantum < oldest_live)
+        for (server, _) in view
+            .states
+            .iter()
+            .filter(|(_, state)| state.sent_quantum < oldest_live)
         {
             if now.truth.up_since(server, view.versions[server]) {
                 self.note_silence(now, &view.known_state(server));
@@ -230,6 +254,9 @@ impl DetectionTracker {
         while let Some((&server, _)) = self.mistaken.first_key_value() {
             self.end_false(now.ns(), ServerId(server));
         }
-        *self = Self { detection: std::mem::take(&mut self.detection), ..Self::default() };
+        *self = Self {
+            detection: std::mem::take(&mut self.detection),
+            ..Self::default()
+        };
     }
 }

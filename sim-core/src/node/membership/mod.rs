@@ -80,7 +80,11 @@ pub struct Membership {
 
 impl Membership {
     pub fn new(me: u32, nodes: u32) -> Self {
-        Self { me, members: vec![None; nodes as usize], ..Self::default() }
+        Self {
+            me,
+            members: vec![None; nodes as usize],
+            ..Self::default()
+        }
     }
 
     /// Starts with an empty list. `generation`: number of earlier starts.
@@ -123,13 +127,29 @@ impl Membership {
         }
         let was_alone = self.others.is_empty();
         let incarnation = self.incarnation;
-        let state = if message.leaving { State::Left } else { State::Alive };
-        self.learn(Claim { node: from, incarnation: message.incarnation, state, by: from }, turn);
+        let state = if message.leaving {
+            State::Left
+        } else {
+            State::Alive
+        };
+        self.learn(
+            Claim {
+                node: from,
+                incarnation: message.incarnation,
+                state,
+                by: from,
+            },
+            turn,
+        );
         let is_list = message.kind.has_whole_list();
         for &claim in &message.claims {
             // A death in a whole list may have been refuted since: memberlist takes it as a suspicion.
             let is_old = is_list && claim.state == State::Dead;
-            let suspected = Claim { state: State::Suspect, by: from, ..claim };
+            let suspected = Claim {
+                state: State::Suspect,
+                by: from,
+                ..claim
+            };
             self.learn(if is_old { suspected } else { claim }, turn);
         }
         match message.kind {
@@ -158,7 +178,12 @@ impl Membership {
         self.probe(turn);
         let quantum = turn.quantum;
         let has_ended = |open: &&Suspicion| open.ends <= quantum;
-        while let Some(node) = self.suspicions.iter().filter(has_ended).map(|open| open.node).min()
+        while let Some(node) = self
+            .suspicions
+            .iter()
+            .filter(has_ended)
+            .map(|open| open.node)
+            .min()
         {
             self.accept(self.claim(node, State::Dead), turn);
         }
@@ -172,10 +197,20 @@ impl Membership {
             return u64::MAX;
         }
         // Probes and syncs may not be skipped while they have nothing to do: their intervals change.
-        let gossip = if self.spread.is_empty() { u64::MAX } else { self.next_gossip };
+        let gossip = if self.spread.is_empty() {
+            u64::MAX
+        } else {
+            self.next_gossip
+        };
         let missing = self.missing(rules).next();
         let reconnect = missing.map_or(u64::MAX, |_| self.next_reconnect);
-        let times = [self.prober.next_due(), gossip, self.next_sync, reconnect, self.next_join];
+        let times = [
+            self.prober.next_due(),
+            gossip,
+            self.next_sync,
+            reconnect,
+            self.next_join,
+        ];
         let ends = self.suspicions.iter().map(|suspicion| suspicion.ends);
         ends.chain(times).fold(u64::MAX, u64::min)
     }
@@ -198,9 +233,14 @@ impl Membership {
     }
 
     fn accept(&mut self, claim: Claim, turn: &mut Turn<'_>) {
-        let Claim { node, state, by, .. } = claim;
+        let Claim {
+            node, state, by, ..
+        } = claim;
         let was_live = self.takes_for_live(node);
-        self.members[node as usize] = Some(Member { claim, since: turn.quantum });
+        self.members[node as usize] = Some(Member {
+            claim,
+            since: turn.quantum,
+        });
         if state.is_live() != was_live {
             let (mut old, mut new) = (&mut self.gone, &mut self.others);
             if was_live {
@@ -218,8 +258,11 @@ impl Membership {
         self.suspicions.retain(|suspicion| suspicion.node != node);
         if state == State::Suspect {
             let members = self.others.len() as u32 + 1;
-            self.suspicions.push(Suspicion::new(node, by, members, turn.quantum, turn.rules));
-            turn.out.notices.extend((by == self.me).then_some(Notice::Suspected(node)));
+            self.suspicions
+                .push(Suspicion::new(node, by, members, turn.quantum, turn.rules));
+            turn.out
+                .notices
+                .extend((by == self.me).then_some(Notice::Suspected(node)));
         }
         self.spread.add(claim);
     }
@@ -237,13 +280,26 @@ impl Membership {
 
     fn live_as(&mut self, incarnation: u64, quantum: u64) {
         self.incarnation = incarnation;
-        let claim = Claim { node: self.me, incarnation, state: State::Alive, by: self.me };
-        self.members[self.me as usize] = Some(Member { claim, since: quantum });
+        let claim = Claim {
+            node: self.me,
+            incarnation,
+            state: State::Alive,
+            by: self.me,
+        };
+        self.members[self.me as usize] = Some(Member {
+            claim,
+            since: quantum,
+        });
     }
 
     fn claim(&self, node: u32, state: State) -> Claim {
         let incarnation = self.members[node as usize].map_or(0, |member| member.claim.incarnation);
-        Claim { node, incarnation, state, by: self.me }
+        Claim {
+            node,
+            incarnation,
+            state,
+            by: self.me,
+        }
     }
 
     fn accuse(&mut self, node: u32, turn: &mut Turn<'_>) {
@@ -319,7 +375,9 @@ impl Membership {
     fn send(&mut self, to: u32, kind: Kind, turn: &mut Turn<'_>) {
         let mut claims = Vec::new();
         if kind.has_whole_list() {
-            let members = (0..).zip(&self.members).filter(|&(node, _)| node != self.me);
+            let members = (0..)
+                .zip(&self.members)
+                .filter(|&(node, _)| node != self.me);
             claims
                 .extend(members.filter_map(|(node, m)| Some(self.claim(node, (*m)?.claim.state))));
         } else {
@@ -332,7 +390,12 @@ impl Membership {
         }
         // A node that is off only says that it leaves.
         let leaving = !self.is_on;
-        let message = Message { kind, incarnation: self.incarnation, leaving, claims };
+        let message = Message {
+            kind,
+            incarnation: self.incarnation,
+            leaving,
+            claims,
+        };
         turn.out.messages.push((to, message));
     }
 

@@ -53,14 +53,21 @@ impl Prober {
     }
 
     pub fn nack(&mut self, sequence: u32) {
-        if let Some(probe) = self.probe.as_mut().filter(|probe| probe.sequence == sequence) {
+        if let Some(probe) = self
+            .probe
+            .as_mut()
+            .filter(|probe| probe.sequence == sequence)
+        {
             probe.nacks += 1;
         }
     }
 
     pub fn next_due(&self) -> u64 {
         let ask = self.probe.map_or(u64::MAX, |probe| probe.ask_at);
-        self.relays.iter().map(|relay| relay.ends).fold(ask.min(self.next_probe), u64::min)
+        self.relays
+            .iter()
+            .map(|relay| relay.ends)
+            .fold(ask.min(self.next_probe), u64::min)
     }
 
     fn next_sequence(&mut self) -> u32 {
@@ -79,7 +86,13 @@ impl Membership {
         let Turn { rules, quantum, .. } = *turn;
         while let Some(relay) = self.prober.take_relay(|relay| relay.ends <= quantum) {
             if rules.config.lifeguard {
-                self.send(relay.asker, Kind::Nack { sequence: relay.asker_sequence }, turn);
+                self.send(
+                    relay.asker,
+                    Kind::Nack {
+                        sequence: relay.asker_sequence,
+                    },
+                    turn,
+                );
             }
         }
         if self.prober.next_probe > quantum {
@@ -88,8 +101,21 @@ impl Membership {
             }
             return;
         }
-        if let Some(Probe { target, helpers, nacks, .. }) = self.prober.probe.take() {
-            self.worsen(if helpers > 0 { helpers.saturating_sub(nacks) } else { 1 }, rules);
+        if let Some(Probe {
+            target,
+            helpers,
+            nacks,
+            ..
+        }) = self.prober.probe.take()
+        {
+            self.worsen(
+                if helpers > 0 {
+                    helpers.saturating_sub(nacks)
+                } else {
+                    1
+                },
+                rules,
+            );
             self.accuse(target, turn);
         }
         let interval = rules.probe_interval * u64::from(1 + self.health);
@@ -99,7 +125,13 @@ impl Membership {
         if let Some(target) = self.next_target(turn) {
             let sequence = self.prober.next_sequence();
             let ask_at = quantum + rules.probe_timeout;
-            self.prober.probe = Some(Probe { target, sequence, ask_at, helpers: 0, nacks: 0 });
+            self.prober.probe = Some(Probe {
+                target,
+                sequence,
+                ask_at,
+                helpers: 0,
+                nacks: 0,
+            });
             self.send(target, Kind::Ping { sequence }, turn);
         }
     }
@@ -126,29 +158,55 @@ impl Membership {
     }
 
     fn ask_helpers(&mut self, probe: Probe, turn: &mut Turn<'_>) {
-        let Probe { target, sequence, .. } = probe;
-        let others = self.others.iter().copied().filter(|&node| node != target).collect();
+        let Probe {
+            target, sequence, ..
+        } = probe;
+        let others = self
+            .others
+            .iter()
+            .copied()
+            .filter(|&node| node != target)
+            .collect();
         let chosen = sample(others, HELPERS, turn.stream);
         let helpers = chosen.len() as u32;
         for helper in chosen {
             self.send(helper, Kind::PingFor { target, sequence }, turn);
         }
-        self.prober.probe = Some(Probe { ask_at: u64::MAX, helpers, ..probe });
+        self.prober.probe = Some(Probe {
+            ask_at: u64::MAX,
+            helpers,
+            ..probe
+        });
     }
 
     pub(super) fn relay(&mut self, asker: u32, target: u32, sequence: u32, turn: &mut Turn<'_>) {
         let own = self.prober.next_sequence();
         let ends = turn.quantum + turn.rules.probe_timeout;
-        self.prober.relays.push(Relay { asker, asker_sequence: sequence, sequence: own, ends });
+        self.prober.relays.push(Relay {
+            asker,
+            asker_sequence: sequence,
+            sequence: own,
+            ends,
+        });
         self.send(target, Kind::Ping { sequence: own }, turn);
     }
 
     pub(super) fn acknowledged(&mut self, sequence: u32, turn: &mut Turn<'_>) {
-        if self.prober.probe.is_some_and(|probe| probe.sequence == sequence) {
+        if self
+            .prober
+            .probe
+            .is_some_and(|probe| probe.sequence == sequence)
+        {
             self.prober.probe = None;
             self.health = self.health.saturating_sub(1);
         } else if let Some(relay) = self.prober.take_relay(|relay| relay.sequence == sequence) {
-            self.send(relay.asker, Kind::Ack { sequence: relay.asker_sequence }, turn);
+            self.send(
+                relay.asker,
+                Kind::Ack {
+                    sequence: relay.asker_sequence,
+                },
+                turn,
+            );
         }
     }
 }

@@ -24,14 +24,20 @@ impl Spread {
 
     /// Replaces an older claim about the same node.
     pub fn add(&mut self, claim: Claim) {
-        self.pending.retain(|pending| pending.claim.node != claim.node);
-        self.pending.push(Pending { claim, sent: 0, number: self.number });
+        self.pending
+            .retain(|pending| pending.claim.node != claim.node);
+        self.pending.push(Pending {
+            claim,
+            sent: 0,
+            number: self.number,
+        });
         self.number += 1;
     }
 
     /// Appends the next `most` claims to `out`; drops those sent `limit` times.
     pub fn take(&mut self, most: usize, limit: u32, out: &mut Vec<Claim>) {
-        self.pending.sort_by_key(|pending| (pending.sent, Reverse(pending.number)));
+        self.pending
+            .sort_by_key(|pending| (pending.sent, Reverse(pending.number)));
         for pending in self.pending.iter_mut().take(most) {
             out.push(pending.claim);
             pending.sent += 1;

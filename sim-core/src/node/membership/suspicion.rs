@@ -19,7 +19,13 @@ pub struct Suspicion {
 impl Suspicion {
     pub fn new(node: u32, by: u32, members: u32, quantum: u64, rules: &Rules) -> Self {
         let ends = quantum + rules.suspicion(members, 0);
-        Self { node, ends, opened: quantum, members, accusers: vec![by] }
+        Self {
+            node,
+            ends,
+            opened: quantum,
+            members,
+            accusers: vec![by],
+        }
     }
 
     /// Adds an accuser; false if that changes nothing.

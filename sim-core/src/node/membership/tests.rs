@@ -10,7 +10,10 @@ use crate::config::MembershipConfig;
 
 /// Quanta of 10 ms: a probe interval of one second is 100 of them.
 fn rules(nodes: u32, lifeguard: bool) -> Rules {
-    let config = MembershipConfig { lifeguard, ..MembershipConfig::default().among(nodes) };
+    let config = MembershipConfig {
+        lifeguard,
+        ..MembershipConfig::default().among(nodes)
+    };
     Rules::new(&config, &Ticks::new(10 * MILLISECOND, 10 * MILLISECOND))
 }
 
@@ -32,7 +35,9 @@ impl Cluster {
         let mut cluster = Self {
             rules: rules(nodes, lifeguard),
             nodes: (0..nodes).map(|me| Membership::new(me, nodes)).collect(),
-            streams: (0..nodes).map(|me| stream(seed, 0, Purpose::Policy, me)).collect(),
+            streams: (0..nodes)
+                .map(|me| stream(seed, 0, Purpose::Policy, me))
+                .collect(),
             mail: BTreeMap::new(),
             quantum: 0,
             delay: |_, _| Some(1),
@@ -41,8 +46,15 @@ impl Cluster {
         for me in 0..nodes {
             cluster.call(me, |node, turn| node.start(0, turn));
             let node = &mut cluster.nodes[me as usize];
-            let member =
-                |node| Some(Member { claim: Claim { node, ..Claim::default() }, since: 0 });
+            let member = |node| {
+                Some(Member {
+                    claim: Claim {
+                        node,
+                        ..Claim::default()
+                    },
+                    since: 0,
+                })
+            };
             node.members = (0..nodes).map(member).collect();
             node.others = (0..nodes).filter(|&other| other != me).collect();
             node.next_join = u64::MAX;
@@ -53,11 +65,19 @@ impl Cluster {
     fn call(&mut self, me: u32, act: impl FnOnce(&mut Membership, &mut Turn<'_>)) {
         let Self { rules, quantum, .. } = self;
         let (mut out, stream) = (Output::default(), &mut self.streams[me as usize]);
-        let mut turn = Turn { rules, quantum: *quantum, stream, out: &mut out };
+        let mut turn = Turn {
+            rules,
+            quantum: *quantum,
+            stream,
+            out: &mut out,
+        };
         act(&mut self.nodes[me as usize], &mut turn);
         for (to, message) in out.messages {
             if let Some(delay) = (self.delay)(me, to) {
-                self.mail.entry(*quantum + delay).or_default().push((to, me, message));
+                self.mail
+                    .entry(*quantum + delay)
+                    .or_default()
+                    .push((to, me, message));
             }
         }
         self.notices.extend(out.notices);
@@ -100,7 +120,12 @@ fn suspicions_last_as_long_as_those_of_memberlist() {
         let rules = rules(members, true);
         // One of two confirmations: ln 2 / ln 3 of the way.
         let one_s = max_s as f64 - (max_s - min_s) as f64 * 0.630_929_753_571_457_4;
-        let expected = [max_s * 100, (one_s * 100.0).ceil() as u64, min_s * 100, min_s * 100];
+        let expected = [
+            max_s * 100,
+            (one_s * 100.0).ceil() as u64,
+            min_s * 100,
+            min_s * 100,
+        ];
         let found = [0, 1, 2, 5].map(|confirmed| rules.suspicion(members, confirmed));
         assert_eq!(found, expected, "{members}");
     }
@@ -150,7 +175,10 @@ fn a_slow_node_accuses_fewer_with_lifeguard() {
         });
         accused.sum::<usize>()
     });
-    assert!(without > 100 && with * 4 < without, "{with} with Lifeguard, {without} without");
+    assert!(
+        without > 100 && with * 4 < without,
+        "{with} with Lifeguard, {without} without"
+    );
 }
 
 #[test]

@@ -44,7 +44,9 @@ impl RequestHistory {
     fn awaited(&self, is_meant: impl Fn(&Attempt) -> bool) -> Option<Attempt> {
         let is_found = |(attempt, is_awaited): &&(Attempt, bool)| *is_awaited && is_meant(attempt);
         let found = Some(&self.newest).filter(is_found);
-        found.or_else(|| self.earlier.iter().rfind(is_found)).map(|(attempt, _)| *attempt)
+        found
+            .or_else(|| self.earlier.iter().rfind(is_found))
+            .map(|(attempt, _)| *attempt)
     }
 }
 
@@ -72,7 +74,12 @@ impl Attempts {
                 last_server: ServerId(0),
                 count: 0,
                 newest: (
-                    Attempt { number: 0, server: ServerId(0), sent_ns: 0, is_hedge: false },
+                    Attempt {
+                        number: 0,
+                        server: ServerId(0),
+                        sent_ns: 0,
+                        is_hedge: false,
+                    },
                     false,
                 ),
                 earlier: Vec::new(),
@@ -115,7 +122,8 @@ impl Attempts {
 
     #[inline]
     pub fn awaited(&self, slot: u32, number: u32) -> Option<Attempt> {
-        self.history(slot).awaited(|attempt| attempt.number == number)
+        self.history(slot)
+            .awaited(|attempt| attempt.number == number)
     }
 
     #[inline]
@@ -134,19 +142,25 @@ impl Attempts {
 
     /// When the first attempt was sent [ns].
     pub fn first_sent_ns(&self, slot: u32) -> Nanos {
-        let RequestHistory { newest, earlier, .. } = self.history(slot);
+        let RequestHistory {
+            newest, earlier, ..
+        } = self.history(slot);
         earlier.first().unwrap_or(newest).0.sent_ns
     }
 
     /// The servers of all attempts, newest first. A server may occur twice.
     pub fn tried(&self, slot: u32) -> impl Iterator<Item = ServerId> {
-        self.history(slot).attempts().map(|(attempt, _)| attempt.server)
+        self.history(slot)
+            .attempts()
+            .map(|(attempt, _)| attempt.server)
     }
 
     /// An attempt has ended or timed out.
     #[inline]
     pub fn end(&mut self, slot: u32, number: u32) {
-        let RequestHistory { newest, earlier, .. } = self.history_mut(slot);
+        let RequestHistory {
+            newest, earlier, ..
+        } = self.history_mut(slot);
         let end =
             |(attempt, is_awaited): &mut (Attempt, bool)| *is_awaited &= attempt.number != number;
         end(newest);

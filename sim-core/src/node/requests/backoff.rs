@@ -20,7 +20,12 @@ impl Backoff {
     }
 
     fn longest_ns(&self, k: u32) -> Nanos {
-        let Self { base_ns, max_ns, growth, .. } = *self;
+        let Self {
+            base_ns,
+            max_ns,
+            growth,
+            ..
+        } = *self;
         let grow = |wait: f64, _| (wait * growth).min(max_ns as f64);
         ((0..k.min(STEPS_MAX)).fold(base_ns as f64, grow) as Nanos).min(max_ns)
     }
@@ -38,7 +43,12 @@ mod tests {
             (1.0, 100, [10; 6]),
             (1.6, 70, [10, 16, 25, 40, 65, 70]),
         ] {
-            let backoff = Backoff { base_ns: 10, max_ns, growth, jitter: 0.0 };
+            let backoff = Backoff {
+                base_ns: 10,
+                max_ns,
+                growth,
+                jitter: 0.0,
+            };
             let found: Vec<Nanos> = (0..6).map(|k| backoff.longest_ns(k)).collect();
             assert_eq!(found, expected, "{backoff:?}");
         }

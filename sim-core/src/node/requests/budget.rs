@@ -16,7 +16,10 @@ pub struct Budget {
 
 impl Budget {
     pub const fn new(share_ppm: Option<u32>) -> Self {
-        Self { share_ppm, saved_ppm: START_ATTEMPTS * ATTEMPT_PPM }
+        Self {
+            share_ppm,
+            saved_ppm: START_ATTEMPTS * ATTEMPT_PPM,
+        }
     }
 
     pub const fn reset(&mut self) {

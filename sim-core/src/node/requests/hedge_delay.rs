@@ -25,9 +25,19 @@ pub struct HedgeDelay {
 
 impl HedgeDelay {
     pub fn new(hedge: &Hedge) -> Self {
-        let present_ns = if let HedgeAfter::Delay(ns) = hedge.after { Some(ns) } else { None };
+        let present_ns = if let HedgeAfter::Delay(ns) = hedge.after {
+            Some(ns)
+        } else {
+            None
+        };
         let table = RecentTable::default();
-        Self { after: hedge.after, table, count: 0, since_ns: 0, present_ns }
+        Self {
+            after: hedge.after,
+            table,
+            count: 0,
+            since_ns: 0,
+            present_ns,
+        }
     }
 
     pub fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
@@ -45,7 +55,9 @@ impl HedgeDelay {
     }
 
     fn refresh(&mut self, at_ns: Nanos) {
-        let HedgeAfter::Percentile(percent) = self.after else { return };
+        let HedgeAfter::Percentile(percent) = self.after else {
+            return;
+        };
         if self.count >= LATENCIES_MIN && at_ns >= self.since_ns.saturating_add(REFRESH_NS) {
             self.present_ns = Some(std::mem::take(&mut self.table).quantile_ns(percent / 100.0));
             (self.count, self.since_ns) = (0, at_ns);
@@ -67,7 +79,10 @@ mod tests {
 
     #[test]
     fn percentile_is_read_once_per_refresh_and_only_from_enough_latencies() {
-        let hedge = Hedge { after: HedgeAfter::Percentile(90.0), ..Hedge::default() };
+        let hedge = Hedge {
+            after: HedgeAfter::Percentile(90.0),
+            ..Hedge::default()
+        };
         let mut delay = HedgeDelay::new(&hedge);
         for (measured_s, latencies_ms, at_s, expected_ms) in [
             (1, (1..20).collect(), 3, None), // 19 are too few.

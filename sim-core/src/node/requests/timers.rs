@@ -41,7 +41,12 @@ pub struct Timers {
 impl Default for Timers {
     fn default() -> Self {
         let (deadlines, give_ups, others) = Default::default();
-        Self { deadlines, give_ups, others, next_ns: Nanos::MAX }
+        Self {
+            deadlines,
+            give_ups,
+            others,
+            next_ns: Nanos::MAX,
+        }
     }
 }
 
@@ -56,7 +61,10 @@ impl Timers {
         };
         // Requests whose connection stands overtake those that wait for a server.
         if in_order.back().is_some_and(|last| last.at_ns > timer.at_ns) {
-            let later = in_order.iter().rev().take_while(|later| later.at_ns > timer.at_ns);
+            let later = in_order
+                .iter()
+                .rev()
+                .take_while(|later| later.at_ns > timer.at_ns);
             in_order.insert(in_order.len() - later.count(), timer);
         } else {
             in_order.push_back(timer);
@@ -70,7 +78,12 @@ impl Timers {
 
     fn next(&self) -> Option<&Timer> {
         let other = self.others.peek().map(|Reverse(timer)| timer);
-        self.deadlines.front().into_iter().chain(self.give_ups.front()).chain(other).min()
+        self.deadlines
+            .front()
+            .into_iter()
+            .chain(self.give_ups.front())
+            .chain(other)
+            .min()
     }
 
     pub fn take(&mut self) -> Option<Timer> {

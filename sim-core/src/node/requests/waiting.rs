@@ -38,13 +38,24 @@ pub struct RequestQueue {
 impl RequestQueue {
     pub fn new(setup: &Setup) -> Self {
         let (limit, queue_ns) = match setup.health.on_no_server {
-            OnNoServer::Queue { limit, timeout_ns, .. } => (limit as usize, timeout_ns),
+            OnNoServer::Queue {
+                limit, timeout_ns, ..
+            } => (limit as usize, timeout_ns),
             _ => (0, Nanos::MAX),
         };
-        let is_only_for_full =
-            matches!(setup.health.on_no_server, OnNoServer::Queue { is_only_for_full: true, .. });
+        let is_only_for_full = matches!(
+            setup.health.on_no_server,
+            OnNoServer::Queue {
+                is_only_for_full: true,
+                ..
+            }
+        );
         let client_ns = setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX);
-        let outcome = if client_ns <= queue_ns { Outcome::TimedOut } else { Outcome::Rejected };
+        let outcome = if client_ns <= queue_ns {
+            Outcome::TimedOut
+        } else {
+            Outcome::Rejected
+        };
         let timeout_ns = client_ns.min(queue_ns);
         Self {
             requests: VecDeque::new(),
@@ -69,6 +80,8 @@ impl RequestQueue {
     #[inline]
     pub fn next_ns(&self) -> Nanos {
         let first = self.requests.front();
-        first.map_or(Nanos::MAX, |first| first.arrived_ns.saturating_add(self.timeout_ns))
+        first.map_or(Nanos::MAX, |first| {
+            first.arrived_ns.saturating_add(self.timeout_ns)
+        })
     }
 }

@@ -64,7 +64,11 @@ pub struct Load {
 impl Load {
     pub fn of(state: &ServerState) -> Self {
         let slots = f32::from(state.capacity.max(1));
-        Self { slots, local: state.own as f32 / slots, remote: f32::from(state.others) / slots }
+        Self {
+            slots,
+            local: state.own as f32 / slots,
+            remote: f32::from(state.others) / slots,
+        }
     }
 }
 
@@ -133,7 +137,11 @@ impl ServerEstimate {
     /// The estimated service time; `None` before the first heartbeat or response.
     pub fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
         let service_ns = greater(self.reported_ns, MEASURED_SHARE * self.measured_ns);
-        let lowest_ns = if fleet.knows_service() { fleet.service_ns / MAX_SPEEDUP } else { 1.0 };
+        let lowest_ns = if fleet.knows_service() {
+            fleet.service_ns / MAX_SPEEDUP
+        } else {
+            1.0
+        };
         (service_ns > 0.0).then(|| greater(service_ns, lowest_ns))
     }
 
@@ -147,13 +155,20 @@ impl ServerEstimate {
     /// It is exact for a single in-flight request. For several, their sum is exact. This spares the
     /// node a list of its requests.
     pub fn response_time_ns(&self, at_ns: Nanos, round_trip_ns: f32) -> f32 {
-        greater((at_ns as f64 - self.mean_sent_ns) as f32 - round_trip_ns, 1.0)
+        greater(
+            (at_ns as f64 - self.mean_sent_ns) as f32 - round_trip_ns,
+            1.0,
+        )
     }
 
     pub fn add_response_time(&mut self, took_ns: f32, at_ns: Nanos, fleet: &FleetEstimate) {
         (self.last_response_ns, self.responded_at_ns) = (took_ns, at_ns);
         if self.measured_ns == 0.0 {
-            self.measured_ns = if fleet.knows_service() { fleet.service_ns } else { took_ns };
+            self.measured_ns = if fleet.knows_service() {
+                fleet.service_ns
+            } else {
+                took_ns
+            };
         }
         self.measured_ns += RESPONSE_WEIGHT * (took_ns - self.measured_ns);
     }
@@ -169,7 +184,10 @@ impl ServerEstimate {
     }
 
     fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
-        greater((self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32, 0.0)
+        greater(
+            (self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32,
+            0.0,
+        )
     }
 
     pub fn add_outcome(&mut self, failed: bool, fleet: &FleetEstimate) {
@@ -181,7 +199,10 @@ impl ServerEstimate {
     /// By how much the failure rate exceeds the fleet's. Errors that all servers share are no
     /// reason to avoid one of them.
     pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
-        lesser(greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0), MAX_FAILURE_RATE)
+        lesser(
+            greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0),
+            MAX_FAILURE_RATE,
+        )
     }
 }
 
@@ -256,7 +277,10 @@ impl FleetEstimate {
 
     /// The chance to accept a draw of a server with this throughput.
     pub fn weight(&self, throughput: f32) -> f32 {
-        greater(lesser(TYPICAL_WEIGHT * throughput / self.throughput, 1.0), MIN_WEIGHT)
+        greater(
+            lesser(TYPICAL_WEIGHT * throughput / self.throughput, 1.0),
+            MIN_WEIGHT,
+        )
     }
 
     /// The load from other nodes now, if it was `reported` `age` service times ago. It moves to the

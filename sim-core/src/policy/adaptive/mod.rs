@@ -155,7 +155,11 @@ impl Adaptive {
         estimate.read_report(state, load, fleet, self.quantum_ns);
         let known_service_ns = estimate.service_ns(fleet);
         let service_ns = known_service_ns.unwrap_or(fleet.service_ns);
-        let slowness = if config.prefer_fast { service_ns / fleet.service_ns } else { 1.0 };
+        let slowness = if config.prefer_fast {
+            service_ns / fleet.service_ns
+        } else {
+            1.0
+        };
         let failure_rate = estimate.excess_failure_rate(fleet);
         if source == Source::Drawn {
             let throughput = load.slots / slowness;
@@ -164,7 +168,11 @@ impl Adaptive {
         }
 
         let sent_ns = Nanos::from(state.sent_quantum) * self.quantum_ns;
-        let age_ns = if config.age_reports { at_ns.saturating_sub(sent_ns) } else { 0 };
+        let age_ns = if config.age_reports {
+            at_ns.saturating_sub(sent_ns)
+        } else {
+            0
+        };
         let age = estimates::to_f32(age_ns) / service_ns;
         let utilization = load.local
             + fleet.predict_remote(load.remote, age)
@@ -184,14 +192,23 @@ impl Adaptive {
         if config.noise {
             cost += stream.random::<f32>() * NOISE_WIDTH * fleet.remote_share / load.slots.sqrt();
         }
-        Score { is_full: utilization >= 1.0, cost }
+        Score {
+            is_full: utilization >= 1.0,
+            cost,
+        }
     }
 }
 
 impl Policy for Adaptive {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         self.pool_size = candidates.choosable();
-        let (mut lowest, mut best) = (Score { is_full: true, cost: f32::INFINITY }, None);
+        let (mut lowest, mut best) = (
+            Score {
+                is_full: true,
+                cost: f32::INFINITY,
+            },
+            None,
+        );
         let mut offer = |score: Score, server: u32| {
             if score < lowest {
                 (lowest, best) = (score, Some(server));
@@ -199,7 +216,9 @@ impl Policy for Adaptive {
         };
         let mut with_room = [None; RESPONDERS_COMPARED];
         for kept in &mut with_room {
-            let Some(server) = self.responders.pop_back() else { break };
+            let Some(server) = self.responders.pop_back() else {
+                break;
+            };
             if candidates.is_eligible(server, self.config.capacity_gate) {
                 let score = self.score(candidates, server, Source::Responder, stream);
                 offer(score, server);
@@ -207,8 +226,13 @@ impl Policy for Adaptive {
             }
         }
         for _ in 0..self.config.choices {
-            let Some(server) = self.draw(candidates, stream) else { break };
-            offer(self.score(candidates, server, Source::Drawn, stream), server);
+            let Some(server) = self.draw(candidates, stream) else {
+                break;
+            };
+            offer(
+                self.score(candidates, server, Source::Drawn, stream),
+                server,
+            );
         }
         self.selected = best.map(ServerId);
         let mut unused = best;
@@ -228,7 +252,9 @@ impl Policy for Adaptive {
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         // An abandoned attempt says nothing about the server: another may just have been faster.
-        let Some(status) = response.status else { return };
+        let Some(status) = response.status else {
+            return;
+        };
         let estimate = &mut self.servers[server.index()];
         if self.config.count_failures {
             estimate.add_outcome(status != Status::Ok, &self.fleet);

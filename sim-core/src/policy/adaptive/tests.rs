@@ -30,7 +30,13 @@ impl Node {
             ..Adaptive::new(config, &fleet)
         };
         let (view, stream) = (View::new(&fleet, true), stream(1, 0, Purpose::Policy, 0));
-        let mut node = Self { policy, view, stream, now_ns: SECOND, version: 0 };
+        let mut node = Self {
+            policy,
+            view,
+            stream,
+            now_ns: SECOND,
+            version: 0,
+        };
         (0..SERVERS).for_each(|server| node.report(server, load, 10.0));
         node.shares();
         node
@@ -79,7 +85,9 @@ impl Node {
 
     fn choose(&mut self) -> Option<u32> {
         let candidates = candidates(&self.view, self.now_ns, None);
-        self.policy.choose(&candidates, &mut self.stream).map(|server| server.0)
+        self.policy
+            .choose(&candidates, &mut self.stream)
+            .map(|server| server.0)
     }
 
     /// The share of each server in 2,000 selections, none of which is sent.
@@ -93,17 +101,23 @@ impl Node {
 
     fn score(&mut self, server: u32) -> Score {
         let candidates = candidates(&self.view, self.now_ns, None);
-        self.policy.score(&candidates, server, Source::Drawn, &mut self.stream)
+        self.policy
+            .score(&candidates, server, Source::Drawn, &mut self.stream)
     }
 
     fn send(&mut self, server: u32) {
         let server = ServerId(server);
         self.policy.selected = Some(server);
-        self.policy.on_send(server, &self.view.count_own(server, true), self.now_ns);
+        self.policy
+            .on_send(server, &self.view.count_own(server, true), self.now_ns);
     }
 
     fn respond(&mut self, server: u32, status: Option<Status>) {
-        let response = AttemptResult { at_ns: self.now_ns, sent_ns: 0, status };
+        let response = AttemptResult {
+            at_ns: self.now_ns,
+            sent_ns: 0,
+            status,
+        };
         let state = self.view.count_own(ServerId(server), false);
         self.policy.on_response(ServerId(server), &state, &response);
     }
@@ -131,7 +145,10 @@ fn a_free_slot_comes_before_speed_and_speed_before_load() {
     node.settle(0, 3.0);
     (0..3).for_each(|_| node.send(0));
     (0..2).for_each(|_| node.send(1));
-    assert!(node.score(0) < node.score(1), "the fast server has its last slot free");
+    assert!(
+        node.score(0) < node.score(1),
+        "the fast server has its last slot free"
+    );
     node.send(0);
     node.send(1);
     let (fast, slow) = (node.score(0), node.score(1));
@@ -141,7 +158,13 @@ fn a_free_slot_comes_before_speed_and_speed_before_load() {
 #[test]
 fn when_all_servers_are_full_only_the_gate_rejects() {
     for (capacity_gate, is_selected) in [(false, true), (true, false)] {
-        let mut node = Node::new(AdaptiveConfig { capacity_gate, ..AdaptiveConfig::default() }, 0);
+        let mut node = Node::new(
+            AdaptiveConfig {
+                capacity_gate,
+                ..AdaptiveConfig::default()
+            },
+            0,
+        );
         (0..SERVERS).for_each(|server| node.report(server, SLOTS, 10.0));
         assert_eq!(node.choose().is_some(), is_selected);
     }
@@ -161,31 +184,61 @@ fn a_reported_load_returns_to_the_typical_load() {
         (0.0, 0.25, 0.75),
         (0.0, 100.0, 0.75),
     ] {
-        assert!((fleet.predict_remote(reported, age) - expected).abs() < 1e-6, "{reported}, {age}");
+        assert!(
+            (fleet.predict_remote(reported, age) - expected).abs() < 1e-6,
+            "{reported}, {age}"
+        );
     }
 }
 
 #[test]
 fn an_old_report_of_an_idle_server_attracts_nothing() {
-    for (age_reports, age_ns, attracts) in
-        [(true, 0, true), (true, SECOND, false), (false, SECOND, true)]
-    {
-        let mut node = Node::new(AdaptiveConfig { age_reports, ..AdaptiveConfig::default() }, 3);
+    for (age_reports, age_ns, attracts) in [
+        (true, 0, true),
+        (true, SECOND, false),
+        (false, SECOND, true),
+    ] {
+        let mut node = Node::new(
+            AdaptiveConfig {
+                age_reports,
+                ..AdaptiveConfig::default()
+            },
+            3,
+        );
         node.report(0, 0, 10.0);
         node.now_ns += age_ns;
         let share = node.shares()[0];
-        assert!(if attracts { share > 0.16 } else { share < 0.125 }, "{age_reports}: {share}");
+        assert!(
+            if attracts {
+                share > 0.16
+            } else {
+                share < 0.125
+            },
+            "{age_reports}: {share}"
+        );
     }
 }
 
 #[test]
 fn servers_are_drawn_in_proportion_to_throughput() {
-    let config = AdaptiveConfig { choices: 1, ..AdaptiveConfig::default() };
+    let config = AdaptiveConfig {
+        choices: 1,
+        ..AdaptiveConfig::default()
+    };
     for (prefer_fast, expected) in [(true, 0.25 / 9.25), (false, 0.1)] {
-        let mut node = Node::new(AdaptiveConfig { prefer_fast, ..config }, 2);
+        let mut node = Node::new(
+            AdaptiveConfig {
+                prefer_fast,
+                ..config
+            },
+            2,
+        );
         node.settle(2, 40.0);
         let share = node.shares()[0];
-        assert!((share / expected - 1.0).abs() < 0.3, "{prefer_fast}: {share}");
+        assert!(
+            (share / expected - 1.0).abs() < 0.3,
+            "{prefer_fast}: {share}"
+        );
     }
 }
 
@@ -195,7 +248,9 @@ fn a_queue_is_not_taken_for_slowness() {
     node.now_ns += SECOND;
     node.report(0, 5 * SLOTS, 50.0);
     node.score(0);
-    let service_ns = node.policy.servers[0].service_ns(&node.policy.fleet).expect("reported");
+    let service_ns = node.policy.servers[0]
+        .service_ns(&node.policy.fleet)
+        .expect("reported");
     assert!((service_ns / 1e7 - 1.0).abs() < 0.01, "{service_ns}");
 }
 
@@ -216,14 +271,24 @@ fn a_quick_response_earns_one_request() {
 fn a_response_on_a_lasting_connection_earns_nothing() {
     let mut node = Node::with_load(3);
     node.policy.selected = None;
-    node.policy.on_send(ServerId(7), &node.view.count_own(ServerId(7), true), node.now_ns);
+    node.policy.on_send(
+        ServerId(7),
+        &node.view.count_own(ServerId(7), true),
+        node.now_ns,
+    );
     node.respond(7, Some(Status::Ok));
     assert!(node.policy.responders.is_empty());
 }
 
 #[test]
 fn a_late_response_costs_until_it_is_old() {
-    let mut node = Node::new(AdaptiveConfig { noise: false, ..AdaptiveConfig::default() }, 3);
+    let mut node = Node::new(
+        AdaptiveConfig {
+            noise: false,
+            ..AdaptiveConfig::default()
+        },
+        3,
+    );
     node.request(0, 5 * SERVICE_NS, Status::Ok);
     assert!(node.score(0).cost > node.score(1).cost + 0.2);
     node.now_ns += 10 * SECOND;
@@ -238,13 +303,22 @@ fn response_times_of_overlapping_requests_have_the_right_sum() {
     let first = estimate.response_time_ns(400, 10.0);
     estimate.add_request(600, 2);
     let sum = first + estimate.response_time_ns(700, 10.0) + estimate.response_time_ns(900, 10.0);
-    assert!((sum - (400.0 + 700.0 + 900.0 - 100.0 - 300.0 - 600.0 - 30.0)).abs() < 1e-3, "{sum}");
+    assert!(
+        (sum - (400.0 + 700.0 + 900.0 - 100.0 - 300.0 - 600.0 - 30.0)).abs() < 1e-3,
+        "{sum}"
+    );
 }
 
 #[test]
 fn measured_response_times_overrule_a_false_latency() {
     for (response_times, is_avoided) in [(true, true), (false, false)] {
-        let mut node = Node::new(AdaptiveConfig { response_times, ..AdaptiveConfig::default() }, 0);
+        let mut node = Node::new(
+            AdaptiveConfig {
+                response_times,
+                ..AdaptiveConfig::default()
+            },
+            0,
+        );
         node.settle(0, 1.0);
         (0..50).for_each(|_| node.request(0, 5 * SERVICE_NS, Status::Ok));
         assert_eq!(node.shares()[0] < 0.1, is_avoided);
@@ -256,7 +330,10 @@ fn impossible_latencies_do_no_lasting_harm() {
     for latency_ms in [f32::NAN, f32::INFINITY, -5.0, 0.0, 1e30, 1e-30] {
         let mut node = Node::with_load(2);
         node.settle(2, latency_ms);
-        assert!((0..SERVERS).all(|server| node.score(server).cost.is_finite()), "{latency_ms}");
+        assert!(
+            (0..SERVERS).all(|server| node.score(server).cost.is_finite()),
+            "{latency_ms}"
+        );
         node.settle(2, 10.0);
         assert!((0.06..0.14).contains(&node.shares()[0]), "{latency_ms}");
     }
@@ -272,7 +349,11 @@ fn a_server_that_fails_fast_gets_only_trial_requests_until_it_recovers() {
             (1..SERVERS).for_each(|server| node.report(server, 2, 10.0));
             let server = node.choose().expect("a server");
             requests += u32::from(server == 0);
-            node.request(server, SERVICE_NS, if server == 0 { status } else { Status::Ok });
+            node.request(
+                server,
+                SERVICE_NS,
+                if server == 0 { status } else { Status::Ok },
+            );
         }
         requests
     };
@@ -280,8 +361,13 @@ fn a_server_that_fails_fast_gets_only_trial_requests_until_it_recovers() {
     let failed = requests(&mut node, Status::Failed);
     assert!((1..20).contains(&failed), "{failed}; round robin: 200");
     assert!(requests(&mut node, Status::Ok) > 200);
-    let mut node =
-        Node::new(AdaptiveConfig { count_failures: false, ..AdaptiveConfig::default() }, 2);
+    let mut node = Node::new(
+        AdaptiveConfig {
+            count_failures: false,
+            ..AdaptiveConfig::default()
+        },
+        2,
+    );
     assert!(requests(&mut node, Status::Failed) > 200);
 }
 
@@ -301,7 +387,13 @@ fn two_failures_fill_a_server_unless_all_servers_fail() {
 #[test]
 fn noise_hides_small_differences_from_nodes_that_share_servers() {
     for (noise, load, is_hidden) in [(true, 3, true), (false, 3, false), (true, 0, false)] {
-        let mut node = Node::new(AdaptiveConfig { noise, ..AdaptiveConfig::default() }, load);
+        let mut node = Node::new(
+            AdaptiveConfig {
+                noise,
+                ..AdaptiveConfig::default()
+            },
+            load,
+        );
         node.settle(load, 9.9);
         let share = node.shares()[0];
         assert_eq!(share < 0.15, is_hidden, "{noise}, {load}: {share}");

@@ -88,7 +88,8 @@ pub struct Barred {
 impl View {
     /// Why a server must not be used. O(log barred) unless the server is in use.
     pub fn reasons(&self, server: ServerId) -> Reasons {
-        self.bar_at(server, self.states[server].sent_quantum).reasons
+        self.bar_at(server, self.states[server].sent_quantum)
+            .reasons
     }
 
     /// When the newest heartbeat of a server was sent, by its clock [quanta]; 0 before the first.
@@ -101,9 +102,18 @@ impl View {
     pub(super) fn bar_at(&self, server: ServerId, sent_quantum: u32) -> Bar {
         match self.barred.table.get(&server.0) {
             Some(&bar) if sent_quantum == BARRED => bar,
-            Some(&bar) => Bar { stamp: sent_quantum, ..bar },
-            None if sent_quantum == BARRED => Bar { stamp: BARRED, reasons: Reasons::UNKNOWN },
-            None => Bar { stamp: sent_quantum, reasons: Reasons::NONE },
+            Some(&bar) => Bar {
+                stamp: sent_quantum,
+                ..bar
+            },
+            None if sent_quantum == BARRED => Bar {
+                stamp: BARRED,
+                reasons: Reasons::UNKNOWN,
+            },
+            None => Bar {
+                stamp: sent_quantum,
+                reasons: Reasons::NONE,
+            },
         }
     }
 
@@ -125,7 +135,11 @@ impl View {
 
     /// Number of servers with one of these reasons, without the unknown ones.
     pub fn count_barred(&self, reasons: Reasons) -> u32 {
-        self.barred.table.values().filter(|bar| bar.reasons.has(reasons)).count() as u32
+        self.barred
+            .table
+            .values()
+            .filter(|bar| bar.reasons.has(reasons))
+            .count() as u32
     }
 
     /// Adds reasons not to use a server.
@@ -150,7 +164,10 @@ impl View {
     /// Suspends the effect of these reasons and no others. Returns the servers that can be used from now on and
     /// could not before, in order. O(barred log barred) if something changes.
     pub fn waive(&mut self, reasons: Reasons) -> Vec<ServerId> {
-        debug_assert!(!reasons.has(Reasons::UNUSABLE), "what a heartbeat says stays in effect");
+        debug_assert!(
+            !reasons.has(Reasons::UNUSABLE),
+            "what a heartbeat says stays in effect"
+        );
         if self.barred.waived == reasons {
             return Vec::new();
         }
@@ -168,7 +185,10 @@ impl View {
         let before = self.reasons(server);
         self.barred.unknown += u32::from(!before.has(Reasons::UNKNOWN));
         let state = &mut self.states[server];
-        *state = ServerState { own: state.own, ..ServerState::default() };
+        *state = ServerState {
+            own: state.own,
+            ..ServerState::default()
+        };
         self.versions[server] = 0;
         self.barred.table.remove(&server.0);
     }
@@ -182,7 +202,9 @@ impl View {
                 self.pool_changes += 1;
             }
         }
-        let reasons = before.without(Reasons::UNUSABLE).with(Reasons::at(report.stage));
+        let reasons = before
+            .without(Reasons::UNUSABLE)
+            .with(Reasons::at(report.stage));
         self.settle(ServerId(report.server), report.sent_quantum, reasons);
     }
 

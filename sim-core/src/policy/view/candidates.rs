@@ -63,13 +63,25 @@ impl<'a> Candidates<'a> {
         let oldest_live = freshness.oldest_live(at_ns);
         let exclude = exclude.map_or(u32::MAX, |server| server.0);
         let (pool, scope, slow_starts) = (None, None, None);
-        Self { view, oldest_live, exclude, at_ns, key: 0, pool, scope, slow_starts }
+        Self {
+            view,
+            oldest_live,
+            exclude,
+            at_ns,
+            key: 0,
+            pool,
+            scope,
+            slow_starts,
+        }
     }
 
     /// Draws come from the view's subset of servers, if it has one. All others are not eligible anyway.
     #[must_use]
     pub const fn within_pool(self) -> Self {
-        Self { pool: self.view.pool.as_ref(), ..self }
+        Self {
+            pool: self.view.pool.as_ref(),
+            ..self
+        }
     }
 
     #[must_use]
@@ -80,13 +92,20 @@ impl<'a> Candidates<'a> {
     /// Only the servers of one set, which are in `pool`.
     #[must_use]
     pub const fn within_set(self, scope: Scope<'a>, pool: &'a Pool) -> Self {
-        Self { scope: Some(scope), pool: Some(pool), ..self }
+        Self {
+            scope: Some(scope),
+            pool: Some(pool),
+            ..self
+        }
     }
 
     /// With the slow starts that are under way, if any are.
     #[must_use]
     pub const fn with_slow_starts(self, slow_starts: Option<&'a dyn SlowStart>) -> Self {
-        Self { slow_starts, ..self }
+        Self {
+            slow_starts,
+            ..self
+        }
     }
 
     /// A server is in slow start.
@@ -96,7 +115,8 @@ impl<'a> Candidates<'a> {
 
     /// The part of its weight that a server has now: below 1 in slow start.
     pub fn weight_share(&self, server: u32) -> f64 {
-        self.slow_starts.map_or(1.0, |all| all.weight_share(ServerId(server), self.at_ns))
+        self.slow_starts
+            .map_or(1.0, |all| all.weight_share(ServerId(server), self.at_ns))
     }
 
     /// The key of the request, 0 without keys. It is not hashed.
@@ -211,7 +231,8 @@ impl<'a> Candidates<'a> {
     }
 
     pub fn eligible(&self, gate: bool) -> impl Iterator<Item = u32> + Clone {
-        self.servers().filter(move |&server| self.is_eligible(server, gate))
+        self.servers()
+            .filter(move |&server| self.is_eligible(server, gate))
     }
 
     /// As [`View::reach`].
@@ -222,7 +243,8 @@ impl<'a> Candidates<'a> {
 
     /// Number of [`Self::servers`].
     pub fn choosable(&self) -> u32 {
-        self.pool.map_or(self.reach(), |pool| pool.members.len() as u32)
+        self.pool
+            .map_or(self.reach(), |pool| pool.members.len() as u32)
     }
 
     /// How often [`Self::servers`] has changed.
@@ -239,7 +261,10 @@ impl<'a> Candidates<'a> {
     pub fn outlook(&self) -> Outlook {
         let stamps = (0..self.len()).map(|server| self.state(server).sent_quantum);
         let oldest = stamps.filter(|&stamp| stamp >= self.oldest_live).min();
-        Outlook { changes: self.changes(), oldest: oldest.unwrap_or(u32::MAX) }
+        Outlook {
+            changes: self.changes(),
+            oldest: oldest.unwrap_or(u32::MAX),
+        }
     }
 
     /// All changes are known, and no server has become unavailable by silence.
@@ -249,7 +274,9 @@ impl<'a> Candidates<'a> {
 
     /// Number of changes of the known states, without those that were announced to other sets.
     fn changes(&self) -> u64 {
-        self.view.changes.wrapping_sub(self.scope.map_or(0, |scope| scope.elsewhere))
+        self.view
+            .changes
+            .wrapping_sub(self.scope.map_or(0, |scope| scope.elsewhere))
     }
 
     /// A uniformly random server, eligible or not.
@@ -307,15 +334,18 @@ impl<'a> Candidates<'a> {
     /// A uniformly random available server with this property, with one random number. O(available servers).
     #[cold]
     fn draw_by_scan(&self, stream: &mut Stream, is_in: impl Fn(u32) -> bool) -> Option<u32> {
-        let all =
-            self.pool.map_or_else(|| self.view.recent(self.oldest_live), |pool| &pool.members);
+        let all = self
+            .pool
+            .map_or_else(|| self.view.recent(self.oldest_live), |pool| &pool.members);
         let passing = || all.iter().copied().filter(|&server| is_in(server));
         debug_assert!(
             self.servers().filter(|&server| is_in(server)).eq(passing()),
             "one is missed"
         );
         let count = passing().count();
-        (count > 0).then(|| passing().nth(below(stream, count as u32) as usize)).flatten()
+        (count > 0)
+            .then(|| passing().nth(below(stream, count as u32) as usize))
+            .flatten()
     }
 }
 

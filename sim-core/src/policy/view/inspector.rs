@@ -87,7 +87,13 @@ struct Record {
 impl Inspector {
     pub fn new(fleet: &Fleet, config: TrustConfig) -> Self {
         let servers = vec![Record::default(); fleet.servers as usize];
-        Self { config, fleet: fleet.clone(), servers, counts: [0; FLAWS], quarantines: 0 }
+        Self {
+            config,
+            fleet: fleet.clone(),
+            servers,
+            counts: [0; FLAWS],
+            quarantines: 0,
+        }
     }
 
     /// The latency to use, after a heartbeat sent in the quantum `now`, for a server in quarantine.
@@ -97,7 +103,9 @@ impl Inspector {
             let decay_quanta = decay_ns as f64 / self.fleet.ticks.quantum_ns as f64;
             libm::exp(-f64::from(now.saturating_sub(record.answered)) / decay_quanta)
         });
-        record.quarantined.then_some((f64::from(record.own_ns) * faded) as f32)
+        record
+            .quarantined
+            .then_some((f64::from(record.own_ns) * faded) as f32)
     }
 
     /// A response has arrived at `at_ns`, `took_ns` after its request was sent.
@@ -144,7 +152,12 @@ impl Inspector {
     }
 
     fn compare(&mut self, report: &Report) {
-        let TrustConfig { factor, min_answers, strikes, .. } = self.config;
+        let TrustConfig {
+            factor,
+            min_answers,
+            strikes,
+            ..
+        } = self.config;
         let record = &mut self.servers[report.server as usize];
         // Latency 0: the server has not completed a request.
         if record.responses < min_answers || !record.fresh || report.latency_ns == 0.0 {
@@ -177,7 +190,15 @@ impl Inspector {
 }
 
 fn payload(report: &Report) -> u32 {
-    let Report { load, active, capacity, stage, latency_ns, sent_quantum, .. } = *report;
+    let Report {
+        load,
+        active,
+        capacity,
+        stage,
+        latency_ns,
+        sent_quantum,
+        ..
+    } = *report;
     let counts = u64::from(load) | u64::from(active) << 16 | u64::from(capacity) << 32;
     let rest = u64::from(latency_ns.to_bits()) | u64::from(sent_quantum) << 32;
     (mix(mix(counts | (stage as u64) << 48) ^ rest) >> 32) as u32

@@ -102,18 +102,30 @@ pub struct Freshness {
 
 impl Freshness {
     /// No heartbeat is too old.
-    pub const ALL: Self = Self { oldest_live: KNOWN_AT_START, until_ns: Nanos::MAX };
+    pub const ALL: Self = Self {
+        oldest_live: KNOWN_AT_START,
+        until_ns: Nanos::MAX,
+    };
 
     /// For the tick that starts at `start_ns`.
     pub fn new(ticks: &Ticks, start_ns: Nanos, timeout_ns: Nanos) -> Self {
-        let oldest_live = ticks.quantum_from(start_ns.saturating_sub(timeout_ns)).max(1);
+        let oldest_live = ticks
+            .quantum_from(start_ns.saturating_sub(timeout_ns))
+            .max(1);
         let until_ns = oldest_live * ticks.quantum_ns + timeout_ns;
-        Self { oldest_live: oldest_live as u32, until_ns }
+        Self {
+            oldest_live: oldest_live as u32,
+            until_ns,
+        }
     }
 
     /// At the start of a quantum.
     pub fn on_boundary(fleet: &Fleet, quantum: u64) -> Self {
-        Self::new(&fleet.ticks, quantum * fleet.ticks.quantum_ns, fleet.silence_ns)
+        Self::new(
+            &fleet.ticks,
+            quantum * fleet.ticks.quantum_ns,
+            fleet.silence_ns,
+        )
     }
 
     /// Makes it hold at a later moment.
@@ -137,11 +149,19 @@ impl View {
     /// Knows the configured servers, all idle, unless `discovery` says otherwise.
     pub fn new(fleet: &Fleet, own_sends: bool) -> Self {
         let mut view = Self::empty(fleet, own_sends);
-        let known = if fleet.knows_configured { fleet.configured } else { 0 };
+        let known = if fleet.knows_configured {
+            fleet.configured
+        } else {
+            0
+        };
         view.barred.unknown -= known;
         for (server, &capacity) in (0..known).map(ServerId).zip(&*fleet.limits) {
             let sent_quantum = KNOWN_AT_START;
-            view.states[server] = ServerState { sent_quantum, capacity, ..ServerState::default() };
+            view.states[server] = ServerState {
+                sent_quantum,
+                capacity,
+                ..ServerState::default()
+            };
         }
         view
     }
@@ -151,7 +171,10 @@ impl View {
         Self {
             states: ByServer::new(&fleet.places, fleet.servers, ServerState::default()),
             versions: ByServer::new(&fleet.places, fleet.servers, 0),
-            barred: Barred { unknown: fleet.servers, ..Barred::default() },
+            barred: Barred {
+                unknown: fleet.servers,
+                ..Barred::default()
+            },
             news: News::new(fleet),
             pool: None,
             pool_changes: 0,
@@ -206,7 +229,10 @@ impl View {
     /// Servers whose newest heartbeat is older than `oldest_live`, and that nothing else speaks against. O(servers).
     pub fn silent(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
         let is_silent = move |stamp: u32| stamp != BARRED && stamp < oldest_live;
-        let servers = self.states.iter().filter(move |(_, state)| is_silent(state.sent_quantum));
+        let servers = self
+            .states
+            .iter()
+            .filter(move |(_, state)| is_silent(state.sent_quantum));
         servers.map(|(server, _)| server)
     }
 
@@ -282,7 +308,10 @@ mod tests {
 
     /// Of one server, with `own` requests in flight.
     fn view(own: u32, own_sends: bool) -> View {
-        let mut view = View { own_sends, ..tests::view(1, 4) };
+        let mut view = View {
+            own_sends,
+            ..tests::view(1, 4)
+        };
         view.states[ServerId(0)].own = own;
         view
     }
@@ -326,7 +355,11 @@ mod tests {
     fn own_requests_correct_the_load_and_a_rejection_fills_the_server() {
         for (own_sends, expected) in [(true, [5, 7, 2]), (false, [5, 5, 5])] {
             let mut view = view(3, own_sends);
-            view.merge(&Report { load: 5, capacity: 9, ..report(1) });
+            view.merge(&Report {
+                load: 5,
+                capacity: 9,
+                ..report(1)
+            });
             for (own, expected) in [3, 5, 0].into_iter().zip(expected) {
                 view.states[ServerId(0)].own = own;
                 assert_eq!(view.load(&view.states[ServerId(0)]), expected);

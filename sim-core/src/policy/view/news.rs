@@ -34,9 +34,15 @@ pub struct News {
 impl News {
     pub fn new(fleet: &Fleet) -> Self {
         Self {
-            floor: if fleet.trust.is_some() { u32::MAX } else { KNOWN_AT_START },
+            floor: if fleet.trust.is_some() {
+                u32::MAX
+            } else {
+                KNOWN_AT_START
+            },
             heard: Vec::new(),
-            inspector: fleet.trust.map(|trust| Box::new(Inspector::new(fleet, trust))),
+            inspector: fleet
+                .trust
+                .map(|trust| Box::new(Inspector::new(fleet, trust))),
         }
     }
 }
@@ -60,7 +66,12 @@ impl View {
 
     pub fn known_state(&self, server: ServerId) -> Heard {
         let Bar { stamp, reasons } = self.bar_at(server, self.states[server].sent_quantum);
-        Heard { server, reasons, stamp, version: self.versions[server] }
+        Heard {
+            server,
+            reasons,
+            stamp,
+            version: self.versions[server],
+        }
     }
 
     pub const fn has_heard(&self) -> bool {
@@ -109,7 +120,12 @@ impl View {
             };
             report = amended;
         }
-        self.news.heard.push(Heard { server, reasons, stamp, version });
+        self.news.heard.push(Heard {
+            server,
+            reasons,
+            stamp,
+            version,
+        });
         let mut state = ServerState::new(&report, before.own, self.own_sends);
         if let Some(inspector) = &self.news.inspector
             && let Some(own_ns) = inspector.own_latency_ns(report.server, report.version)

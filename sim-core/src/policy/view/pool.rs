@@ -28,7 +28,10 @@ impl Pool {
     pub(crate) fn of(mut servers: Vec<u32>, size: usize) -> Self {
         servers.truncate(size);
         servers.sort_unstable();
-        Self { members: servers, slice: None }
+        Self {
+            members: servers,
+            slice: None,
+        }
     }
 
     /// The slice of one of `nodes` load balancers, which covers at least `aperture` servers.
@@ -40,12 +43,19 @@ impl Pool {
         let piece = u64::from(nodes);
         let parts = (u64::from(aperture) * piece).div_ceil(servers).min(piece);
         let (begin, length) = (u64::from(node) * servers, parts * servers);
-        let slice = Slice { piece, from: begin % piece, length };
+        let slice = Slice {
+            piece,
+            from: begin % piece,
+            length,
+        };
         // A slice of the whole circle ends in the piece it begins in.
         let pieces = (slice.from + length).div_ceil(piece).min(servers);
         let first = begin / piece;
         let member = |step: u64| circle[((first + step) % servers) as usize];
-        Self { members: (0..pieces).map(member).collect(), slice: Some(slice) }
+        Self {
+            members: (0..pieces).map(member).collect(),
+            slice: Some(slice),
+        }
     }
 
     /// A random server; one on the border of a slice in proportion to its part of it.
@@ -53,7 +63,11 @@ impl Pool {
         let members = self.members.len();
         let place = match self.slice {
             None => below(stream, members as u32) as usize,
-            Some(Slice { piece, from, length }) => {
+            Some(Slice {
+                piece,
+                from,
+                length,
+            }) => {
                 let point = (u128::from(stream.next_u64()) * u128::from(length)) >> 64;
                 ((from + point as u64) / piece) as usize % members
             }
@@ -93,7 +107,9 @@ impl View {
     pub fn narrow(&mut self, pool: Pool) -> (Vec<ServerId>, Vec<ServerId>) {
         let servers = self.states.len() as u32;
         let mut is_member = vec![false; servers as usize];
-        pool.members.iter().for_each(|&server| is_member[server as usize] = true);
+        pool.members
+            .iter()
+            .for_each(|&server| is_member[server as usize] = true);
         let (mut left, mut joined) = (Vec::new(), Vec::new());
         for server in (0..servers).map(ServerId) {
             match (is_member[server.index()], self.is_shut(server)) {

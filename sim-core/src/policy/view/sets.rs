@@ -53,7 +53,10 @@ settings! {
 }
 
 fn example() -> Vec<(String, ZoneWeights)> {
-    vec![("a".to_owned(), vec![("a".to_owned(), 0.8), ("b".to_owned(), 0.2)])]
+    vec![(
+        "a".to_owned(),
+        vec![("a".to_owned(), 0.8), ("b".to_owned(), 0.2)],
+    )]
 }
 
 /// Which set each server is in, and how the sets share the requests.
@@ -123,7 +126,11 @@ pub struct Share {
 /// Splits the requests among tiers. The shares sum to 1, unless there are no servers.
 pub fn share_out(tiers: &[SetState], overprovisioning: f64, panic: f64) -> Vec<Share> {
     let healthy = |tier: &SetState| {
-        if tier.all == 0 { 0.0 } else { f64::from(tier.healthy) / f64::from(tier.all) }
+        if tier.all == 0 {
+            0.0
+        } else {
+            f64::from(tier.healthy) / f64::from(tier.all)
+        }
     };
     let health = |tier: &SetState| (overprovisioning * healthy(tier)).min(1.0);
     let total = tiers.iter().map(health).sum::<f64>().min(1.0);
@@ -133,9 +140,16 @@ pub fn share_out(tiers: &[SetState], overprovisioning: f64, panic: f64) -> Vec<S
     let mut left = 1.0_f64;
     let take = |tier: &SetState| {
         let by_number = f64::from(tier.all) / f64::from(all.max(1));
-        let share = if is_by_number { by_number } else { left.min(health(tier) / total) };
+        let share = if is_by_number {
+            by_number
+        } else {
+            left.min(health(tier) / total)
+        };
         left -= share;
-        Share { share, panics: panics(tier) }
+        Share {
+            share,
+            panics: panics(tier),
+        }
     };
     tiers.iter().map(take).collect()
 }
@@ -166,22 +180,33 @@ impl ZoneRule {
 
     /// The share of each zone. They sum to 1, unless no server is healthy.
     pub fn share_out(&self, at: &Situation<'_>) -> Vec<f64> {
-        let weights = self
-            .weights(at)
-            .unwrap_or_else(|| at.servers.iter().map(|zone| f64::from(zone.healthy)).collect());
+        let weights = self.weights(at).unwrap_or_else(|| {
+            at.servers
+                .iter()
+                .map(|zone| f64::from(zone.healthy))
+                .collect()
+        });
         let total: f64 = weights.iter().sum();
-        weights.iter().map(|weight| if total > 0.0 { weight / total } else { 0.0 }).collect()
+        weights
+            .iter()
+            .map(|weight| if total > 0.0 { weight / total } else { 0.0 })
+            .collect()
     }
 
     /// `None`: zones do not count.
     fn weights(&self, at: &Situation<'_>) -> Option<Vec<f64>> {
         let Situation { servers, home, .. } = *at;
-        let all = servers.iter().fold(SetState::default(), |all, zone| SetState {
-            healthy: all.healthy + zone.healthy,
-            all: all.all + zone.all,
-        });
+        let all = servers
+            .iter()
+            .fold(SetState::default(), |all, zone| SetState {
+                healthy: all.healthy + zone.healthy,
+                all: all.all + zone.all,
+            });
         let own = servers[home];
-        let others = SetState { healthy: all.healthy - own.healthy, all: all.all - own.all };
+        let others = SetState {
+            healthy: all.healthy - own.healthy,
+            all: all.all - own.all,
+        };
         // Nobody plans for a load balancer that leaves last, unless servers are left there.
         let is_planned = own.healthy > 0 || at.nodes[home] > 0;
         // Other zones share their part by the number of healthy servers.
@@ -203,9 +228,10 @@ impl ZoneRule {
                 let shares = share_out(&[own, others], *overprovisioning, 0.0);
                 Some(divided(shares[0].share, shares[1].share))
             }
-            Self::LoadBand { .. } if own.healthy > 0 => {
-                Some(divided(own.healthy.into(), at.borrowed.min(others.healthy).into()))
-            }
+            Self::LoadBand { .. } if own.healthy > 0 => Some(divided(
+                own.healthy.into(),
+                at.borrowed.min(others.healthy).into(),
+            )),
             Self::Shares(shares) => {
                 let (_, to) = shares.iter().find(|(from, _)| *from == at.names[home])?;
                 let zones = at.names.iter().zip(servers);
@@ -241,17 +267,32 @@ fn proportional(at: &Situation<'_>) -> Option<Vec<f64>> {
     let shares = shares.map(|(zone, &nodes)| (share(zone.healthy, healthy), share(nodes, up)));
     let shares: Vec<(f64, f64)> = shares.collect();
     let (servers, nodes) = shares[at.home];
-    let stays = if servers >= nodes { 1.0 } else { servers / nodes };
-    let room = shares.iter().map(|(servers, nodes)| (servers - nodes).max(0.0));
+    let stays = if servers >= nodes {
+        1.0
+    } else {
+        servers / nodes
+    };
+    let room = shares
+        .iter()
+        .map(|(servers, nodes)| (servers - nodes).max(0.0));
     let all_room: f64 = room.clone().sum();
-    let mut weights: Vec<f64> =
-        room.map(|room| if stays < 1.0 { (1.0 - stays) * room / all_room } else { 0.0 }).collect();
+    let mut weights: Vec<f64> = room
+        .map(|room| {
+            if stays < 1.0 {
+                (1.0 - stays) * room / all_room
+            } else {
+                0.0
+            }
+        })
+        .collect();
     weights[at.home] = stays;
     Some(weights)
 }
 
 fn weight(to: &ZoneWeights, name: &str) -> f64 {
-    to.iter().find(|(zone, _)| zone == name).map_or(0.0, |(_, weight)| *weight)
+    to.iter()
+        .find(|(zone, _)| zone == name)
+        .map_or(0.0, |(_, weight)| *weight)
 }
 
 /// A fixed weight, less the part of the zone that is not healthy: Envoy's rule for weighted localities.
@@ -275,10 +316,15 @@ mod tests {
     fn shares_are_those_that_envoy_documents() {
         let rows: Vec<(Vec<u32>, Vec<u32>, usize)> = toml("priorities");
         for (healthy, percents, panicking) in rows {
-            let tiers: Vec<SetState> =
-                healthy.iter().map(|&healthy| SetState { healthy, all: 100 }).collect();
+            let tiers: Vec<SetState> = healthy
+                .iter()
+                .map(|&healthy| SetState { healthy, all: 100 })
+                .collect();
             let shares = share_out(&tiers, 1.4, 0.5);
-            let found: Vec<_> = shares.iter().map(|s| (s.share * 100.0).round() as u32).collect();
+            let found: Vec<_> = shares
+                .iter()
+                .map(|s| (s.share * 100.0).round() as u32)
+                .collect();
             assert_eq!(found, percents, "{healthy:?}");
             assert_eq!(
                 shares.iter().filter(|share| share.panics).count(),
@@ -293,14 +339,24 @@ mod tests {
     #[test]
     fn if_all_tiers_panic_load_is_split_by_the_number_of_servers() {
         for (healthy, panic, panics) in [(1, 0.5, true), (0, 0.0, false)] {
-            let tiers = [SetState { healthy: 0, all: 10 }, SetState { healthy, all: 30 }];
+            let tiers = [
+                SetState {
+                    healthy: 0,
+                    all: 10,
+                },
+                SetState { healthy, all: 30 },
+            ];
             let share = |share| Share { share, panics };
             assert_eq!(share_out(&tiers, 1.4, panic), [share(0.25), share(0.75)]);
         }
     }
 
     fn zones(healthy: [u32; 3], all: [u32; 3]) -> Vec<SetState> {
-        healthy.into_iter().zip(all).map(|(healthy, all)| SetState { healthy, all }).collect()
+        healthy
+            .into_iter()
+            .zip(all)
+            .map(|(healthy, all)| SetState { healthy, all })
+            .collect()
     }
 
     /// Source: kubernetes/kubernetes#122437, and `topologycache.go`.
@@ -310,11 +366,20 @@ mod tests {
         let is_off = |servers: &u32| {
             let of_zones = [servers + 2, servers + 1, *servers].map(|sum| sum / 3);
             let (servers, nodes) = (&zones(of_zones, of_zones)[..], &[1; 3]);
-            let at =
-                Situation { names: &names, servers, nodes, nodes_all: 3, home: 0, borrowed: 0 };
+            let at = Situation {
+                names: &names,
+                servers,
+                nodes,
+                nodes_all: 3,
+                home: 0,
+                borrowed: 0,
+            };
             ZoneRule::Hints.share_out(&at)[0] < 1.0
         };
-        assert_eq!((2..100).filter(is_off).collect::<Vec<_>>(), [2, 4, 5, 8, 11]);
+        assert_eq!(
+            (2..100).filter(is_off).collect::<Vec<_>>(),
+            [2, 4, 5, 8, 11]
+        );
     }
 
     /// Source: Envoy's and Istio's code and documents, and Kubernetes' rule of `trafficDistribution`.
@@ -326,10 +391,18 @@ mod tests {
         for (rule, nodes, healthy, all, home, expected) in rows {
             let rule = ZoneRule::named(&rule).expect("a rule");
             let (servers, nodes_all) = (&zones(healthy, all)[..], 3);
-            let at =
-                Situation { names: &names, servers, nodes: &nodes, nodes_all, home, borrowed: 4 };
-            let percents =
-                rule.share_out(&at).into_iter().map(|share| (share * 100.0).round() as u32);
+            let at = Situation {
+                names: &names,
+                servers,
+                nodes: &nodes,
+                nodes_all,
+                home,
+                borrowed: 4,
+            };
+            let percents = rule
+                .share_out(&at)
+                .into_iter()
+                .map(|share| (share * 100.0).round() as u32);
             assert_eq!(
                 percents.collect::<Vec<_>>(),
                 expected,

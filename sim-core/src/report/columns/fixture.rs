@@ -18,7 +18,12 @@ pub fn scenario() -> Scenario {
          servers.0.backlog = 4
          workload.arrivals.poisson.rate = '100/s'",
     );
-    let fast = ServerGroup { count: 1, capacity: 4, speed: 2.0, ..scenario.servers[0].clone() };
+    let fast = ServerGroup {
+        count: 1,
+        capacity: 4,
+        speed: 2.0,
+        ..scenario.servers[0].clone()
+    };
     scenario.servers.push(fast);
     scenario.policies = ["random", "round_robin", "random"]
         .map(|name| PolicyConfig::named(name).expect("a policy"))
@@ -31,7 +36,10 @@ pub fn result() -> RunResult {
     let mut latency = LatencyTable::default();
     (1..=990).for_each(|ms| _ = latency.record(ms * MILLISECOND));
     let latency_sum_ns = 990 * 991 / 2 * u128::from(MILLISECOND);
-    let measured = Counts { arrived: 1000, by_outcome: [990, 1, 3, 1, 2, 1, 1, 1] };
+    let measured = Counts {
+        arrived: 1000,
+        by_outcome: [990, 1, 3, 1, 2, 1, 1, 1],
+    };
     let server = |busy_s: u128, slots: u128, picks| ServerResult {
         busy_ns: busy_s * u128::from(SECOND),
         slot_ns: slots * 10 * u128::from(SECOND),
@@ -62,7 +70,13 @@ pub fn result() -> RunResult {
         servers: vec![server(10, 2, 100), server(5, 2, 100), server(10, 4, 200)],
         picks: 400,
         nodes: vec![node, NodeResult::default()],
-        series: vec![Bin { active: 1, ..Bin::default() }; 100],
+        series: vec![
+            Bin {
+                active: 1,
+                ..Bin::default()
+            };
+            100
+        ],
         view_error_sum: 30,
         view_samples: 20,
         herd_sum_ppm: 1_500_000,
@@ -73,7 +87,13 @@ pub fn result() -> RunResult {
             max_over_mean_sum_ppm: 12_000_000,
             split: 3,
         },
-        frames: vec![Frame { servers: vec![ServerFrame::default(); 3], ..Frame::default() }; 2],
+        frames: vec![
+            Frame {
+                servers: vec![ServerFrame::default(); 3],
+                ..Frame::default()
+            };
+            2
+        ],
         consistency: ConsistencyResult {
             compared: 600,
             divergent: 150,

@@ -136,15 +136,22 @@ fn window_ns(scenario: &Scenario) -> Nanos {
 
 /// The intervals of the time series inside the measurement window.
 pub(super) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a [Bin] {
-    let first = scenario.window().start.div_ceil(scenario.engine.sample_interval_ns.max(1));
+    let first = scenario
+        .window()
+        .start
+        .div_ceil(scenario.engine.sample_interval_ns.max(1));
     result.series.get(first as usize..).unwrap_or_default()
 }
 
 /// Number and definition of the group that server `index` belongs to.
 fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
-    let (_, group) = scenario.groups_by_id().find(|(ids, _)| ids.contains(&(index as u32)))?;
+    let (_, group) = scenario
+        .groups_by_id()
+        .find(|(ids, _)| ids.contains(&(index as u32)))?;
     // Servers that an autoscaler adds have the number of their group.
-    let number = scenario.all_groups().position(|other| std::ptr::eq(other, group))?;
+    let number = scenario
+        .all_groups()
+        .position(|other| std::ptr::eq(other, group))?;
     Some((number, group))
 }
 
@@ -156,8 +163,10 @@ fn utilisation(server: &ServerResult) -> Option<f64> {
 /// Columns that come first in `servers.csv`, `nodes.csv`, `timeseries.csv` and `server_series.csv`.
 pub const PART_KEYS: [Key; 2] = [POLICY_KEY, REPLICATION_KEY];
 
-const POLICY_KEY: Key =
-    key("policy", "Name of the policy; a second one of the same kind has `-2` behind its name.");
+const POLICY_KEY: Key = key(
+    "policy",
+    "Name of the policy; a second one of the same kind has `-2` behind its name.",
+);
 const REPLICATION_KEY: Key = key(
     "replication",
     "Number of the replication, from 0; equal numbers share their random draws.",
@@ -169,7 +178,12 @@ pub fn metric(name: &str) -> Option<&'static Metric> {
         return METRICS.iter().find(|metric| metric.name == name);
     };
     // Users name a few.
-    metric(own).map(|own| &*Box::leak(Box::new(Metric { name: name.to_owned().leak(), ..*own })))
+    metric(own).map(|own| {
+        &*Box::leak(Box::new(Metric {
+            name: name.to_owned().leak(),
+            ..*own
+        }))
+    })
 }
 
 /// The names of a scenario's policies, made distinct: a second one of a kind is `<name>-2`.

@@ -397,11 +397,19 @@ fn max_ms(table: &LatencyTable) -> Option<f64> {
 
 /// Times found by all nodes [ns].
 fn spans_ns(result: &RunResult, get: impl Fn(&DetectionTimes) -> &Vec<Nanos>) -> Vec<Nanos> {
-    result.nodes.iter().flat_map(|node| get(&node.detection)).copied().collect()
+    result
+        .nodes
+        .iter()
+        .flat_map(|node| get(&node.detection))
+        .copied()
+        .collect()
 }
 
 fn mean_ms_of(times_ns: &[Nanos]) -> Option<f64> {
-    mean_ms(times_ns.iter().map(|&ns| u128::from(ns)).sum(), times_ns.len())
+    mean_ms(
+        times_ns.iter().map(|&ns| u128::from(ns)).sum(),
+        times_ns.len(),
+    )
 }
 
 fn p99_ms_of(times_ns: &[Nanos]) -> Option<f64> {
@@ -423,7 +431,10 @@ fn time_share(
     time_ns: impl Fn(&ServerResult) -> Nanos,
 ) -> Option<f64> {
     let total = servers(result, |server| u128::from(time_ns(server)));
-    ratio(total, result.servers.len() as f64 * window_ns(scenario) as f64)
+    ratio(
+        total,
+        result.servers.len() as f64 * window_ns(scenario) as f64,
+    )
 }
 
 /// One a server that offered slots.
@@ -449,14 +460,27 @@ fn short_of_servers_s(scenario: &Scenario, result: &RunResult) -> Option<f64> {
         let excess = bin.counts.arrived as f64 - possible;
         // A little more may arrive by chance, and then some slots are free.
         let is_full = bin.active + bin.waiting + bin.queued >= bin.slots;
-        excess > if is_full { 0.0 } else { 3.0 * (bin.counts.arrived as f64).sqrt() }
+        excess
+            > if is_full {
+                0.0
+            } else {
+                3.0 * (bin.counts.arrived as f64).sqrt()
+            }
     };
-    let short = window_bins(scenario, result).iter().filter(is_short).count();
-    Some(seconds((short as Nanos * interval_ns).min(window_ns(scenario))))
+    let short = window_bins(scenario, result)
+        .iter()
+        .filter(is_short)
+        .count();
+    Some(seconds(
+        (short as Nanos * interval_ns).min(window_ns(scenario)),
+    ))
 }
 
 fn balancer_wait_ms(result: &RunResult) -> Option<f64> {
-    mean_ms(nodes(result, |node| node.queued_ns), result.measured.of(Outcome::Ok))
+    mean_ms(
+        nodes(result, |node| node.queued_ns),
+        result.measured.of(Outcome::Ok),
+    )
 }
 
 /// The mean number of requests at the servers by samples, over that by their times in system.
@@ -464,16 +488,26 @@ fn little_ratio(scenario: &Scenario, result: &RunResult) -> Option<f64> {
     let samples = window_bins(scenario, result);
     let present: u64 = samples.iter().map(|bin| bin.active + bin.waiting).sum();
     let stays_ns = result.wait_sum_ns + result.service_sum_ns;
-    ratio(ratio(present, samples.len()), ratio(stays_ns, window_ns(scenario)))
+    ratio(
+        ratio(present, samples.len()),
+        ratio(stays_ns, window_ns(scenario)),
+    )
 }
 
 /// Mean and coefficient of variation of the number of nodes that know a server.
 fn connections(scenario: &Scenario, result: &RunResult) -> Option<(f64, Option<f64>)> {
     scenario.subset?;
     let servers = result.servers.get(..scenario.configured_count() as usize)?;
-    let connections: Vec<f64> = servers.iter().map(|server| server.connections as f64).collect();
+    let connections: Vec<f64> = servers
+        .iter()
+        .map(|server| server.connections as f64)
+        .collect();
     let number = connections.len() as f64;
     let mean = connections.iter().sum::<f64>() / number;
-    let variance = connections.iter().map(|each| (each - mean).powi(2)).sum::<f64>() / number;
+    let variance = connections
+        .iter()
+        .map(|each| (each - mean).powi(2))
+        .sum::<f64>()
+        / number;
     Some((mean, ratio(variance.sqrt(), mean)))
 }

@@ -4,12 +4,16 @@ use super::{Key, POLICY_KEY, REPLICATION_KEY, key};
 
 /// Column that comes first. Then follows one column an axis, under its dotted key, with the unit of rates, unless the key
 /// has a column anyway (`policy`, `seed`).
-pub const POINT_KEY: Key =
-    key("point", "Number of the point, from 0: a combination of the axes and one policy.");
+pub const POINT_KEY: Key = key(
+    "point",
+    "Number of the point, from 0: a combination of the axes and one policy.",
+);
 
 const NAME_KEY: Key = key("name", "Name of the scenario.");
-const PARAMS_KEY: Key =
-    key("policy_params", "Parameters of the policy, as `key=value` joined by `;`.");
+const PARAMS_KEY: Key = key(
+    "policy_params",
+    "Parameters of the policy, as `key=value` joined by `;`.",
+);
 const SEED_KEY: Key = key("seed", "Seed of all randomness.");
 
 /// Columns of `runs.csv` behind the axes.
@@ -21,7 +25,10 @@ pub const RUN_KEYS: [Key; 10] = [
     REPLICATION_KEY,
     key("status", "`ok`, or `failed`: then no metric is known."),
     key("error", "Why the run failed."),
-    key("warmup_s", "Warm-up [s]: given, or found by pilot runs with `warmup = \"auto\"`."),
+    key(
+        "warmup_s",
+        "Warm-up [s]: given, or found by pilot runs with `warmup = \"auto\"`.",
+    ),
     key(
         "verdict",
         "`stable`; `failing` (more than 1 request in 1000 failed); `refusing` (requests are refused or rejected though slots \
@@ -39,15 +46,27 @@ pub const POINT_KEYS: [Key; 7] = [
     POLICY_KEY,
     PARAMS_KEY,
     SEED_KEY,
-    key("replications", "Replications of the point, failed ones included."),
-    key("replications_failed", "Of those, failed; the figures are those of the others."),
-    key("verdict", "As in `runs.csv`; empty if every replication failed."),
+    key(
+        "replications",
+        "Replications of the point, failed ones included.",
+    ),
+    key(
+        "replications_failed",
+        "Of those, failed; the figures are those of the others.",
+    ),
+    key(
+        "verdict",
+        "As in `runs.csv`; empty if every replication failed.",
+    ),
 ];
 
 /// What `points.csv` holds of each metric: the suffix of its name.
 pub const POINT_PARTS: [Key; 3] = [
     key("", "Mean over the replications."),
-    key("_ci_low", "Lower end of its 95 % confidence interval (Student's t)."),
+    key(
+        "_ci_low",
+        "Lower end of its 95 % confidence interval (Student's t).",
+    ),
     key("_ci_high", "Upper end of the same."),
 ];
 
@@ -58,12 +77,20 @@ pub const BASELINE_KEY: Key = key(
 );
 
 /// Columns of `paired.csv` behind the axes.
-pub const PAIRED_KEYS: [Key; 2] =
-    [POLICY_KEY, key("replications", "Pairs: replications that both points finished.")];
+pub const PAIRED_KEYS: [Key; 2] = [
+    POLICY_KEY,
+    key(
+        "replications",
+        "Pairs: replications that both points finished.",
+    ),
+];
 
 /// What `paired.csv` holds of each metric: the suffix of its name.
 pub const PAIRED_PARTS: [Key; 4] = [
-    key("_diff", "Mean difference to the baseline, replication by replication."),
+    key(
+        "_diff",
+        "Mean difference to the baseline, replication by replication.",
+    ),
     key("_diff_ci_low", "Lower end of its 95 % confidence interval."),
     key("_diff_ci_high", "Upper end of the same."),
     key(

@@ -18,8 +18,9 @@ fn check(change: impl Fn(&mut Scenario, &mut RunResult), expected: &[(&str, f64)
     change(&mut scenario, &mut result);
     for &(name, expected) in expected {
         let found = value(&scenario, &result, name);
-        let is_equal = found
-            .map_or(expected.is_nan(), |found| (found - expected).abs() <= 1e-9 * expected.abs());
+        let is_equal = found.map_or(expected.is_nan(), |found| {
+            (found - expected).abs() <= 1e-9 * expected.abs()
+        });
         assert!(is_equal, "{name} is {found:?}, not {expected}");
     }
 }
@@ -81,7 +82,11 @@ fn a_fleet_is_short_of_servers_while_more_arrives_than_it_can_do() {
         (result.series[90].counts.arrived, result.series[90].active) = (100, 7);
         result.series[99].servers = 13;
     };
-    let expected = [("short_of_servers_s", 1.5), ("servers_mean", 3.1), ("servers_max", 13.0)];
+    let expected = [
+        ("short_of_servers_s", 1.5),
+        ("servers_mean", 3.1),
+        ("servers_max", 13.0),
+    ];
     check(scale, &expected);
 }
 
@@ -95,8 +100,12 @@ fn metrics_of_members_are_known_only_with_membership() {
 
     let members = |scenario: &mut Scenario, result: &mut RunResult| {
         scenario.membership = Some(MembershipConfig::default().among(2));
-        result.nodes[1].members =
-            MemberCounts { messages: 36, bytes: 2400, false_suspicions: 3, false_deaths: 1 };
+        result.nodes[1].members = MemberCounts {
+            messages: 36,
+            bytes: 2400,
+            false_suspicions: 3,
+            false_deaths: 1,
+        };
         result.membership.first_suspicion_ns = vec![SECOND, 2 * SECOND];
     };
     let expected = [
@@ -119,7 +128,13 @@ fn metrics_of_members_are_known_only_with_membership() {
         result.membership.known_sum_ns = 2 * u128::from(SECOND);
         result.membership.known_max_ns = SECOND;
     };
-    check(changes, &[("members_known_ms_mean", 500.0), ("members_known_ms_max", 1000.0)]);
+    check(
+        changes,
+        &[
+            ("members_known_ms_mean", 500.0),
+            ("members_known_ms_max", 1000.0),
+        ],
+    );
 }
 
 #[test]
@@ -142,7 +157,10 @@ fn members_known_are_a_mean_over_the_nodes_that_are_up() {
     let known = |_: &mut Scenario, result: &mut RunResult| {
         (result.series[3].nodes_up, result.series[3].members_known) = (4, 14);
     };
-    let expected = [("series[3].members_known", 3.5), ("series[0].members_known", UNKNOWN)];
+    let expected = [
+        ("series[3].members_known", 3.5),
+        ("series[0].members_known", UNKNOWN),
+    ];
     check(known, &expected);
 }
 
@@ -156,7 +174,10 @@ fn percentiles_are_within_the_table_s_precision() {
         ("latency_ms_p9999", 990.0),
     ] {
         let found = value(&fixture::scenario(), &fixture::result(), name).expect(name);
-        assert!((found / expected - 1.0).abs() < 0.002, "{name} is {found}, not {expected}");
+        assert!(
+            (found / expected - 1.0).abs() < 0.002,
+            "{name} is {found}, not {expected}"
+        );
     }
 }
 
@@ -165,23 +186,40 @@ fn what_was_not_measured_is_unknown_and_not_zero() {
     let empty = |scenario: &mut Scenario, result: &mut RunResult| {
         scenario.warmup_ns = scenario.duration_ns;
         (result.end_ns, result.served) = (0, 0);
-        result.servers.iter_mut().for_each(|server| server.slot_ns = 0);
+        result
+            .servers
+            .iter_mut()
+            .for_each(|server| server.slot_ns = 0);
         (result.measured, result.latency) = (Counts::default(), LatencyTable::default());
     };
     let names = "success_rate goodput_per_s latency_ms_mean latency_ms_p50 latency_ms_max wait_ms_mean \
                  offered_load utilisation imbalance_gini reports_per_s decisions_per_s";
-    check(empty, &names.split(' ').map(|name| (name, UNKNOWN)).collect::<Vec<_>>());
+    check(
+        empty,
+        &names
+            .split(' ')
+            .map(|name| (name, UNKNOWN))
+            .collect::<Vec<_>>(),
+    );
 }
 
 #[test]
 fn no_value_of_a_part_exists_beyond_the_last_part() {
     let (scenario, result) = (fixture::scenario(), fixture::result());
-    for (columns, length) in
-        [(SERVER_COLUMNS, 3), (NODE_COLUMNS, 2), (SERIES_COLUMNS, 100), (SERVER_SERIES_COLUMNS, 6)]
-    {
+    for (columns, length) in [
+        (SERVER_COLUMNS, 3),
+        (NODE_COLUMNS, 2),
+        (SERIES_COLUMNS, 100),
+        (SERVER_SERIES_COLUMNS, 6),
+    ] {
         assert!((columns[0].get)(&scenario, &result, length - 1).is_some());
         for column in columns {
-            assert_eq!((column.get)(&scenario, &result, length), None, "{}", column.name);
+            assert_eq!(
+                (column.get)(&scenario, &result, length),
+                None,
+                "{}",
+                column.name
+            );
         }
     }
 }
@@ -192,21 +230,39 @@ fn assert_well_named(keys: &[Key], columns: impl Iterator<Item = (&'static str, 
     for (name, unit) in columns {
         assert!(seen.insert(name), "{name} twice");
         assert_eq!(name.contains("_ms"), unit == "ms", "{name} in {unit}");
-        assert_eq!(name.ends_with("_per_s"), unit.ends_with("/s"), "{name} in {unit}");
+        assert_eq!(
+            name.ends_with("_per_s"),
+            unit.ends_with("/s"),
+            "{name} in {unit}"
+        );
     }
 }
 
 #[test]
 fn names_are_distinct_and_carry_their_unit() {
-    assert_well_named(&tables::RUN_KEYS, METRICS.iter().map(|metric| (metric.name, metric.unit)));
-    for columns in [SERVER_COLUMNS, NODE_COLUMNS, SERIES_COLUMNS, SERVER_SERIES_COLUMNS] {
-        assert_well_named(&PART_KEYS, columns.iter().map(|column| (column.name, column.unit)));
+    assert_well_named(
+        &tables::RUN_KEYS,
+        METRICS.iter().map(|metric| (metric.name, metric.unit)),
+    );
+    for columns in [
+        SERVER_COLUMNS,
+        NODE_COLUMNS,
+        SERIES_COLUMNS,
+        SERVER_SERIES_COLUMNS,
+    ] {
+        assert_well_named(
+            &PART_KEYS,
+            columns.iter().map(|column| (column.name, column.unit)),
+        );
     }
 }
 
 #[test]
 fn a_second_policy_of_a_kind_gets_a_name_of_its_own() {
-    assert_eq!(policy_labels(&fixture::scenario()), ["random", "round_robin", "random-2"]);
+    assert_eq!(
+        policy_labels(&fixture::scenario()),
+        ["random", "round_robin", "random-2"]
+    );
 }
 
 #[test]

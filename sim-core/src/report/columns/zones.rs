@@ -20,8 +20,20 @@ pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneFigures> {
     }
     let (of_servers, of_nodes) = (scenario.server_zones(), scenario.node_zones());
     let figures = |name: &str| {
-        let servers = || result.servers.iter().zip(&of_servers).filter(|(_, zone)| **zone == name);
-        let nodes = || result.nodes.iter().zip(&of_nodes).filter(|(_, zone)| **zone == name);
+        let servers = || {
+            result
+                .servers
+                .iter()
+                .zip(&of_servers)
+                .filter(|(_, zone)| **zone == name)
+        };
+        let nodes = || {
+            result
+                .nodes
+                .iter()
+                .zip(&of_nodes)
+                .filter(|(_, zone)| **zone == name)
+        };
         let busy_ns: u128 = servers().map(|(server, _)| server.busy_ns).sum();
         let slot_ns: u128 = servers().map(|(server, _)| server.slot_ns).sum();
         let latency_sum_ns = nodes().map(|(node, _)| node.latency_sum_ns).sum();

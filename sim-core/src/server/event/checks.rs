@@ -49,12 +49,23 @@ impl Server {
         let config = cx.setup.health.health_checks.as_ref();
         let is_request = config.is_some_and(HealthChecks::are_requests);
         if config.is_some_and(|checks| checks.kind == CheckKind::Token) {
-            let tokens = cx.group.conduct.as_ref().and_then(|conduct| conduct.tokens.as_ref());
-            let step_ns =
-                self.writing.as_ref().zip(tokens).map(|(own, tokens)| own.step_ns(tokens));
+            let tokens = cx
+                .group
+                .conduct
+                .as_ref()
+                .and_then(|conduct| conduct.tokens.as_ref());
+            let step_ns = self
+                .writing
+                .as_ref()
+                .zip(tokens)
+                .map(|(own, tokens)| own.step_ns(tokens));
             job.answer_delay_ns += step_ns.unwrap_or_default() as Nanos;
         }
-        let resumes_ns = self.pace.as_ref().filter(|_| is_request).map_or(0, |p| p.resumes_ns());
+        let resumes_ns = self
+            .pace
+            .as_ref()
+            .filter(|_| is_request)
+            .map_or(0, |p| p.resumes_ns());
         job.answer_delay_ns += resumes_ns.saturating_sub(cx.at_ns);
         cx.response(&job, status);
     }
@@ -69,7 +80,11 @@ impl Server {
         let Some(&check) = check else { return };
         let is_before = |next: &Job| (next.admission < check.admission) == newest_first;
         if next.is_none_or(is_before) {
-            _ = if newest_first { self.checks.pop_back() } else { self.checks.pop_front() };
+            _ = if newest_first {
+                self.checks.pop_back()
+            } else {
+                self.checks.pop_front()
+            };
             self.answer_check(cx, check, Status::Ok);
             self.answer_checks(cx, newest_first);
         }

@@ -26,7 +26,10 @@ impl Waits {
             self.least_ns = None;
         }
         let is_first = self.least_ns.is_none();
-        self.least_ns = Some(self.least_ns.map_or(wait_ns, |least_ns| least_ns.min(wait_ns)));
+        self.least_ns = Some(
+            self.least_ns
+                .map_or(wait_ns, |least_ns| least_ns.min(wait_ns)),
+        );
         !is_first && self.is_overloaded && wait_ns > 2 * codel.target_ns
     }
 }
@@ -34,7 +37,9 @@ impl Waits {
 impl Server {
     /// CoDel: whether a request that could start now is rejected instead.
     pub(super) fn sheds(&mut self, cx: &mut Context<'_>, job: &Job) -> bool {
-        let Some(codel) = cx.shedding().codel else { return false };
+        let Some(codel) = cx.shedding().codel else {
+            return false;
+        };
         let sheds = self.waits.sheds(codel, cx.at_ns, cx.at_ns - job.arrived_ns);
         if sheds {
             self.result.shed += 1;
@@ -44,8 +49,12 @@ impl Server {
     }
 
     pub(super) fn expire(&mut self, cx: &mut Context<'_>, admission: u32) {
-        let found = self.waiting.binary_search_by_key(&admission, |job| job.admission);
-        let Some(job) = found.ok().and_then(|at| self.waiting.remove(at)) else { return };
+        let found = self
+            .waiting
+            .binary_search_by_key(&admission, |job| job.admission);
+        let Some(job) = found.ok().and_then(|at| self.waiting.remove(at)) else {
+            return;
+        };
         self.result.shed += 1;
         cx.response(&job, Status::Full);
         self.settle(cx, None);
@@ -64,7 +73,10 @@ mod tests {
         for seed in 0..100 {
             let mut rng = stream(seed, 0, Purpose::Policy, 0);
             let target_ns = rng.random_range(1..6);
-            let codel = CoDel { target_ns, interval_ns: target_ns + rng.random_range(1..30) };
+            let codel = CoDel {
+                target_ns,
+                interval_ns: target_ns + rng.random_range(1..30),
+            };
             let mut waits = Waits::default();
             let (mut min_delay_ns, mut interval_time_ns) = (0, 0);
             let (mut reset_delay, mut overloaded) = (true, false);
@@ -81,7 +93,11 @@ mod tests {
                     overloaded = min_delay_ns > codel.target_ns;
                 }
                 let expected = !reset_delay && overloaded && wait_ns > 2 * codel.target_ns;
-                min_delay_ns = if reset_delay { wait_ns } else { wait_ns.min(min_delay_ns) };
+                min_delay_ns = if reset_delay {
+                    wait_ns
+                } else {
+                    wait_ns.min(min_delay_ns)
+                };
                 reset_delay = false;
                 let sheds = waits.sheds(codel, now_ns, wait_ns);
                 assert_eq!(sheds, expected, "seed {seed}, step {step}");

@@ -21,7 +21,12 @@ impl Server {
 
     /// A liveness probe has failed if requests that came before it still wait.
     pub(super) fn judge_probe(&mut self, cx: &mut Context<'_>) {
-        let Some(rules) = cx.group.conduct.as_ref().and_then(|conduct| conduct.liveness) else {
+        let Some(rules) = cx
+            .group
+            .conduct
+            .as_ref()
+            .and_then(|conduct| conduct.liveness)
+        else {
             return;
         };
         if cx.at_ns + rules.interval_ns < cx.setup.over_ns() {
@@ -29,7 +34,11 @@ impl Server {
         }
         let waits = |job: &Job| job.arrived_ns + rules.timeout_ns <= cx.at_ns;
         let has_failed = self.is_up() && self.waiting.front().is_some_and(waits);
-        self.probes_failed = if has_failed { self.probes_failed + 1 } else { 0 };
+        self.probes_failed = if has_failed {
+            self.probes_failed + 1
+        } else {
+            0
+        };
         if self.probes_failed >= rules.fall {
             self.probes_failed = 0;
             self.break_down(cx, rules.restart_ns);
@@ -47,7 +56,8 @@ impl Server {
 
     /// Part of the measurement window since it has crashed of overload.
     pub(super) fn broken_ns(&self, setup: &Setup, at_ns: Nanos) -> Nanos {
-        self.broke_down_ns.map_or(0, |since_ns| overlap_ns(setup, since_ns, at_ns))
+        self.broke_down_ns
+            .map_or(0, |since_ns| overlap_ns(setup, since_ns, at_ns))
     }
 
     pub(super) fn crash(&mut self, cx: &mut Context<'_>, end: End) {
@@ -68,9 +78,15 @@ impl Server {
         self.result.busy_ns += self.busy_ns(cx.setup, cx.at_ns);
         self.admissions.clear();
         let callers = self.hang_up_all(cx);
-        let waiting =
-            callers.into_iter().chain(self.waiting.drain(..)).chain(self.checks.drain(..));
-        let end = if silent { Context::ignore } else { Context::response };
+        let waiting = callers
+            .into_iter()
+            .chain(self.waiting.drain(..))
+            .chain(self.checks.drain(..));
+        let end = if silent {
+            Context::ignore
+        } else {
+            Context::response
+        };
         for job in self.active.drain(..).chain(waiting) {
             end(cx, &job, Status::Lost);
         }

@@ -8,7 +8,9 @@ use crate::messages::load_signal::NoteKind;
 impl Server {
     /// How long it takes to fetch what a request needs and the server does not remember.
     pub(super) fn fetch_ns(&mut self, cx: &Context<'_>, job: &Job) -> Nanos {
-        let (Some(memory), parts) = (cx.memory(), &cx.setup.parts) else { return 0 };
+        let (Some(memory), parts) = (cx.memory(), &cx.setup.parts) else {
+            return 0;
+        };
         let demand = job.dispatch.demand;
         let needed = parts.size(demand);
         let found = self.memory.found(&memory.limits, parts, demand, cx.at_ns);
@@ -17,14 +19,22 @@ impl Server {
             self.result.found += found;
         }
         let missing = (needed - found) as f64 / needed as f64;
-        let fetched =
-            missing * memory.miss.as_ref().map_or(0.0, |miss| miss.sample_ns(mix(!demand)));
+        let fetched = missing
+            * memory
+                .miss
+                .as_ref()
+                .map_or(0.0, |miss| miss.sample_ns(mix(!demand)));
         rounded(fetched).unwrap_or(fetched as Nanos)
     }
 
     pub(super) fn remember(&mut self, cx: &mut Context<'_>, job: &Job) {
         if let Some(memory) = cx.memory() {
-            self.memory.keep(&memory.limits, &cx.setup.parts, job.dispatch.demand, cx.at_ns);
+            self.memory.keep(
+                &memory.limits,
+                &cx.setup.parts,
+                job.dispatch.demand,
+                cx.at_ns,
+            );
             if self.writing.is_none() {
                 self.tell_all(cx, NoteKind::Remembers, job.dispatch.demand);
             }

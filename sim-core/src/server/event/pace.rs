@@ -75,41 +75,65 @@ impl Disturbance {
 
 /// Lengths of both states of each disturbance.
 fn lengths(conduct: &ConductSetup) -> [Option<&[ServiceSampler; 2]>; 2] {
-    [conduct.antagonist.as_ref().map(|(lengths, _)| lengths), conduct.pauses.as_ref()]
+    [
+        conduct.antagonist.as_ref().map(|(lengths, _)| lengths),
+        conduct.pauses.as_ref(),
+    ]
 }
 
 impl WorkClock {
     pub(super) fn new(setup: &Setup, conduct: &ConductSetup, id: ServerId) -> Self {
         // No run starts with a pause.
-        let starts = [(Purpose::Antagonist, conduct.antagonist_share), (Purpose::Pauses, 0.0)];
+        let starts = [
+            (Purpose::Antagonist, conduct.antagonist_share),
+            (Purpose::Pauses, 0.0),
+        ];
         let disturbances = std::array::from_fn(|i| {
             let (purpose, share_on) = starts[i];
             let mut stream = setup.server_stream(purpose, id);
             lengths(conduct)[i].map(|lengths| {
                 let is_on = unit(stream.next_u64()) < share_on;
-                let mut disturbance = Disturbance { is_on, end_ns: 0, stream };
+                let mut disturbance = Disturbance {
+                    is_on,
+                    end_ns: 0,
+                    stream,
+                };
                 disturbance.extend(lengths);
                 disturbance
             })
         });
-        let mut clock = Self { disturbances, share: FULL_SPEED, ..Self::default() };
+        let mut clock = Self {
+            disturbances,
+            share: FULL_SPEED,
+            ..Self::default()
+        };
         clock.set_speed(conduct);
         clock
     }
 
     fn are_on(&self) -> [bool; 2] {
-        self.disturbances.each_ref().map(|one| one.as_ref().is_some_and(|one| one.is_on))
+        self.disturbances
+            .each_ref()
+            .map(|one| one.as_ref().is_some_and(|one| one.is_on))
     }
 
     /// When a disturbance begins or ends next; [`Nanos::MAX`]: never.
     fn next_change_ns(&self) -> Nanos {
-        self.disturbances.iter().flatten().map(|one| one.end_ns).min().unwrap_or(Nanos::MAX)
+        self.disturbances
+            .iter()
+            .flatten()
+            .map(|one| one.end_ns)
+            .min()
+            .unwrap_or(Nanos::MAX)
     }
 
     /// When the present pause ends; 0: there is none.
     pub(super) fn resumes_ns(&self) -> Nanos {
         let [_, pause] = &self.disturbances;
-        pause.as_ref().filter(|pause| pause.is_on).map_or(0, |pause| pause.end_ns)
+        pause
+            .as_ref()
+            .filter(|pause| pause.is_on)
+            .map_or(0, |pause| pause.end_ns)
     }
 
     pub(super) fn advance(&mut self, setup: &Setup, conduct: &ConductSetup, at_ns: Nanos) {
@@ -144,7 +168,11 @@ impl WorkClock {
     }
 
     fn set_speed(&mut self, conduct: &ConductSetup) {
-        let Load { slots, active, in_server } = self.load;
+        let Load {
+            slots,
+            active,
+            in_server,
+        } = self.load;
         let left = match (self.are_on(), &conduct.antagonist) {
             ([_, true], _) => 0,
             ([true, _], Some((_, speed))) => *speed,
@@ -161,7 +189,8 @@ impl WorkClock {
     }
 
     pub(super) fn remove(&mut self, admission: u32) {
-        self.finishing.retain(|&Reverse((_, other))| other != admission);
+        self.finishing
+            .retain(|&Reverse((_, other))| other != admission);
     }
 
     /// Busy time inside the measurement window of a request that has always been in service.
@@ -191,7 +220,11 @@ impl WorkClock {
         }
         let next_ns = self.finishing.peek().map(|Reverse((reading, _))| {
             let left = reading.saturating_sub(self.work);
-            let in_ns = if self.speed == 0 { u128::MAX } else { left.div_ceil(self.speed.into()) };
+            let in_ns = if self.speed == 0 {
+                u128::MAX
+            } else {
+                left.div_ceil(self.speed.into())
+            };
             let in_ns = Nanos::try_from(in_ns).unwrap_or(Nanos::MAX);
             self.at_ns.saturating_add(in_ns).min(self.next_change_ns())
         });

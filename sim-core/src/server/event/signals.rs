@@ -52,12 +52,22 @@ impl Signals {
     fn write(&mut self, node: u32, kind: NoteKind, (active, waiting): (u32, u32)) -> SignalMessage {
         let (server, number, load) = (self.server, self.written, active + waiting);
         self.written = number.wrapping_add(1);
-        SignalMessage { node, server, number, kind, load, waiting, ..SignalMessage::default() }
+        SignalMessage {
+            node,
+            server,
+            number,
+            kind,
+            load,
+            waiting,
+            ..SignalMessage::default()
+        }
     }
 
     /// Sends a signal that does not come with a response or heartbeat.
     fn send(&mut self, cx: &mut Context<'_>, note: SignalMessage) {
-        let delay_ns = cx.setup.to_node_ns(note.server, note.node, &mut self.network);
+        let delay_ns = cx
+            .setup
+            .to_node_ns(note.server, note.node, &mut self.network);
         cx.out.push_note(&cx.setup.ticks, cx.at_ns + delay_ns, note);
     }
 }
@@ -65,26 +75,44 @@ impl Signals {
 impl Server {
     pub(super) fn answer_probe(&mut self, cx: &mut Context<'_>, dispatch: &Dispatch) {
         let (load, in_server, is_up) = (self.load(), self.in_server(), self.is_up());
-        let Some(signals) = self.signals.as_mut().filter(|_| is_up) else { return };
+        let Some(signals) = self.signals.as_mut().filter(|_| is_up) else {
+            return;
+        };
         let decay_ns = cx.setup.heartbeat.latency_decay_ns;
         let latency_ns = signals.samples.estimate_ns(cx.at_ns, in_server, decay_ns);
         let note = signals.write(dispatch.node, NoteKind::Probe, load);
-        signals.send(cx, SignalMessage { attempt: dispatch.attempt, latency_ns, ..note });
+        signals.send(
+            cx,
+            SignalMessage {
+                attempt: dispatch.attempt,
+                latency_ns,
+                ..note
+            },
+        );
     }
 
     pub(super) fn tell_of_completion(&mut self, cx: &mut Context<'_>, job: &Job) {
         let (load, counters) = (self.load(), self.counters(cx));
-        let Some(signals) = &mut self.signals else { return };
+        let Some(signals) = &mut self.signals else {
+            return;
+        };
         let (setup, at_ns) = (cx.setup, cx.at_ns);
         if setup.needs.probes {
-            signals.samples.add(at_ns, job.met, (at_ns - job.arrived_ns) as f32);
+            signals
+                .samples
+                .add(at_ns, job.met, (at_ns - job.arrived_ns) as f32);
         }
         if setup.needs.feedback {
             let note = signals.write(job.dispatch.node, NoteKind::AttemptResult, load);
             let latency_ns = (at_ns - job.started_ns) as f32;
-            let note =
-                SignalMessage { attempt: job.dispatch.attempt, latency_ns, counters, ..note };
-            cx.out.push_note(&setup.ticks, at_ns + job.answer_delay_ns, note);
+            let note = SignalMessage {
+                attempt: job.dispatch.attempt,
+                latency_ns,
+                counters,
+                ..note
+            };
+            cx.out
+                .push_note(&setup.ticks, at_ns + job.answer_delay_ns, note);
         }
         self.settle(cx, None);
     }
@@ -92,7 +120,9 @@ impl Server {
     /// `memory`: see [`SignalMessage::memory`].
     pub(super) fn tell(&mut self, cx: &mut Context<'_>, node: u32, kind: NoteKind, memory: u64) {
         let load = self.load();
-        let Some(signals) = &mut self.signals else { return };
+        let Some(signals) = &mut self.signals else {
+            return;
+        };
         let note = signals.write(node, kind, load);
         signals.send(cx, SignalMessage { memory, ..note });
     }
@@ -107,9 +137,15 @@ impl Server {
     pub fn tell_with_heartbeat(&mut self, cx: &mut Context<'_>, node: u32, arrival_ns: Nanos) {
         let (load, counters) = (self.load(), self.counters(cx));
         let memory_used = self.memory_used(cx);
-        let Some(signals) = &mut self.signals else { return };
+        let Some(signals) = &mut self.signals else {
+            return;
+        };
         let report = signals.write(node, NoteKind::Report, load);
-        let report = SignalMessage { memory_used, counters, ..report };
+        let report = SignalMessage {
+            memory_used,
+            counters,
+            ..report
+        };
         cx.out.push_note(&cx.setup.ticks, arrival_ns, report);
     }
 
@@ -138,13 +174,26 @@ impl Server {
 
     fn settle_closely(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
         self.look_ahead(cx);
-        if self.memory.forgotten.as_ref().is_some_and(|names| !names.is_empty()) && self.is_up() {
-            let names = self.memory.forgotten.replace(Vec::new()).into_iter().flatten();
+        if self
+            .memory
+            .forgotten
+            .as_ref()
+            .is_some_and(|names| !names.is_empty())
+            && self.is_up()
+        {
+            let names = self
+                .memory
+                .forgotten
+                .replace(Vec::new())
+                .into_iter()
+                .flatten();
             names.for_each(|name| self.tell_all(cx, NoteKind::Forgets, name));
         }
         let load = self.load();
         let is_idle = load == (0, 0) && self.is_up() && self.stage == Stage::Serving;
-        let Some(signals) = &mut self.signals else { return };
+        let Some(signals) = &mut self.signals else {
+            return;
+        };
         if cx.setup.needs.counters {
             signals.busy = (signals.busy_ns(cx.at_ns), cx.at_ns, load.0);
         }

@@ -63,13 +63,28 @@ struct Answer {
 
 impl Writing {
     pub(super) fn new() -> Box<Self> {
-        Box::new(Self { slowness: 1.0, ..Self::default() })
+        Box::new(Self {
+            slowness: 1.0,
+            ..Self::default()
+        })
     }
 
     /// Its server has started anew.
     pub(super) fn reset(&mut self) {
-        let Self { at_ns, slowness, event, memory_ns, .. } = *self;
-        *self = Self { at_ns, slowness, event, memory_ns, ..Self::default() };
+        let Self {
+            at_ns,
+            slowness,
+            event,
+            memory_ns,
+            ..
+        } = *self;
+        *self = Self {
+            at_ns,
+            slowness,
+            event,
+            memory_ns,
+            ..Self::default()
+        };
     }
 
     /// From one token of a request to the next.
@@ -99,14 +114,25 @@ impl Writing {
 
     /// How long it takes to read so many tokens, with the steps in between [ns].
     fn begin_to_read(&mut self, tokens: &TokensSetup, missing: f64, loading_ns: f64) -> f64 {
-        let (read, chunk) = (self.read + missing, tokens.chunk.map_or(f64::INFINITY, f64::from));
-        let steps = if self.answers.is_empty() { 0.0 } else { (read / chunk).floor() };
+        let (read, chunk) = (
+            self.read + missing,
+            tokens.chunk.map_or(f64::INFINITY, f64::from),
+        );
+        let steps = if self.answers.is_empty() {
+            0.0
+        } else {
+            (read / chunk).floor()
+        };
         (self.read, self.clock) = (read % chunk, self.clock + steps);
         self.slowness * (missing * tokens.prefill_ns + loading_ns) + steps * self.step_ns(tokens)
     }
 
     pub(super) fn slow(&mut self, slow: Option<Slowdown>) {
-        let slowness = if let Some(Slowdown::Factor(factor)) = slow { factor } else { 1.0 };
+        let slowness = if let Some(Slowdown::Factor(factor)) = slow {
+            factor
+        } else {
+            1.0
+        };
         if let Some((_, end_ns)) = &mut self.reading {
             let left_ns = end_ns.saturating_sub(self.at_ns) as f64 * slowness / self.slowness;
             *end_ns = self.at_ns.saturating_add(left_ns as Nanos);
@@ -116,8 +142,14 @@ impl Writing {
 
     /// Memory for what requests in service have of their own [tokens].
     fn own(&self) -> f64 {
-        let reading = self.reading.iter().map(|(answer, _)| answer.own + answer.written);
-        let answers = self.answers.iter().map(|answer| answer.own + self.clock - answer.start);
+        let reading = self
+            .reading
+            .iter()
+            .map(|(answer, _)| answer.own + answer.written);
+        let answers = self
+            .answers
+            .iter()
+            .map(|answer| answer.own + self.clock - answer.start);
         reading.chain(answers).sum()
     }
 
@@ -126,7 +158,10 @@ impl Writing {
         if let Some((_, end_ns)) = self.reading {
             return Some(end_ns);
         }
-        let left = self.answers.iter().map(|answer| answer.start + answer.output - self.clock);
+        let left = self
+            .answers
+            .iter()
+            .map(|answer| answer.start + answer.output - self.clock);
         let room = (free / self.answers.len() as f64).max(1.0);
         let next = left.reduce(f64::min)?.min(room).max(0.0);
         Some(self.at_ns + (next * self.step_ns(tokens)).ceil() as Nanos)
@@ -145,9 +180,15 @@ impl Server {
     /// Remembers a prompt, in main memory too. Returns how much of it was there [tokens].
     fn store(&mut self, cx: &Context<'_>, tokens: &TokensSetup, demand: u64) -> f64 {
         let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
-        cx.memory().inspect(|memory| self.memory.keep(&memory.limits, parts, demand, at_ns));
-        let Some(offload) = tokens.offload else { return 0.0 };
-        let limits = MemoryLimits { size: offload.size, keep_ns: None };
+        cx.memory()
+            .inspect(|memory| self.memory.keep(&memory.limits, parts, demand, at_ns));
+        let Some(offload) = tokens.offload else {
+            return 0.0;
+        };
+        let limits = MemoryLimits {
+            size: offload.size,
+            keep_ns: None,
+        };
         let offloaded = &mut self.writing().offloaded;
         let found = offloaded.found(&limits, parts, demand, at_ns);
         offloaded.keep(&limits, parts, demand, at_ns);
@@ -163,7 +204,9 @@ impl Server {
     /// Share of the memory that requests in service need.
     pub(super) fn memory_used(&self, cx: &Context<'_>) -> f32 {
         let memory = cx.memory().filter(|_| self.writing.is_some());
-        memory.map_or(0.0, |memory| 1.0 - (self.free(memory) / memory.limits.size as f64) as f32)
+        memory.map_or(0.0, |memory| {
+            1.0 - (self.free(memory) / memory.limits.size as f64) as f32
+        })
     }
 
     /// After every change: begins to read the next prompt, if it may, and files the next event.
@@ -199,7 +242,14 @@ impl Server {
         let [own, output] = cx.setup.parts.tokens_of(demand);
         let output = if self.only_reads(cx) { 0.0 } else { output };
         let context = own + cx.setup.parts.size(demand) as f64 + output / 2.0;
-        Answer { admission: job.admission, demand, own, context, output, ..Answer::default() }
+        Answer {
+            admission: job.admission,
+            demand,
+            own,
+            context,
+            output,
+            ..Answer::default()
+        }
     }
 
     fn read_prompt(
@@ -213,7 +263,8 @@ impl Server {
         let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
         let (limits, all) = (&memory.limits, parts.size(answer.demand) as f64);
         let own = self.writing().own();
-        self.memory.shrink((limits.size as f64 - own).max(0.0) as u64);
+        self.memory
+            .shrink((limits.size as f64 - own).max(0.0) as u64);
         let found = self.memory.found(limits, parts, answer.demand, at_ns) as f64;
         let loaded = (self.store(cx, tokens, answer.demand) - found).max(0.0);
         let is_new = answer.first_ns == 0;
@@ -224,15 +275,24 @@ impl Server {
         }
         self.memory.hold(parts, answer.demand, true);
         let missing = all - found - loaded + answer.own + answer.written;
-        let loading_ns = tokens.offload.map_or(0.0, |offload| loaded / offload.load_per_s * 1e9);
+        let loading_ns = tokens
+            .offload
+            .map_or(0.0, |offload| loaded / offload.load_per_s * 1e9);
         let writing = self.writing();
         writing.interrupted.remove(&answer.admission);
-        let reading_ns =
-            if is_handed_over { 0.0 } else { writing.begin_to_read(tokens, missing, loading_ns) };
+        let reading_ns = if is_handed_over {
+            0.0
+        } else {
+            writing.begin_to_read(tokens, missing, loading_ns)
+        };
         writing.reading = Some((answer, at_ns + reading_ns.ceil() as Nanos));
         let own = writing.own();
-        self.memory.shrink((limits.size as f64 - own).max(0.0) as u64);
-        self.enter(Job { started_ns: at_ns, ..job });
+        self.memory
+            .shrink((limits.size as f64 - own).max(0.0) as u64);
+        self.enter(Job {
+            started_ns: at_ns,
+            ..job
+        });
     }
 
     /// A prompt has been read, an answer is complete, or memory is full.
@@ -280,7 +340,10 @@ impl Server {
         if cx.setup.needs.memory.is_none() {
             return;
         }
-        let job = self.active.iter().find(|job| job.admission == answer.admission);
+        let job = self
+            .active
+            .iter()
+            .find(|job| job.admission == answer.admission);
         if let Some(node) = job.map(|job| job.dispatch.node) {
             self.tell(cx, node, NoteKind::FirstToken, answer.demand);
         }
@@ -296,7 +359,9 @@ impl Server {
             }
             let writing = self.writing();
             let priority = |place: &usize| cx.setup.parts.priority(writing.answers[*place].demand);
-            let Some(last) = (0..writing.answers.len()).max_by_key(priority) else { return };
+            let Some(last) = (0..writing.answers.len()).max_by_key(priority) else {
+                return;
+            };
             let mut newest = writing.answers.remove(last);
             newest.written = writing.clock - newest.start;
             writing.interrupted.insert(newest.admission, newest);
@@ -312,14 +377,25 @@ impl Server {
     pub(super) fn wait_by_priority(&mut self, cx: &Context<'_>, job: Job, is_first: bool) {
         let priority = |job: &Job| cx.setup.parts.priority(job.dispatch.demand);
         let behind = priority(&job) + u32::from(!is_first);
-        self.waiting.insert(self.waiting.partition_point(|other| priority(other) < behind), job);
+        self.waiting.insert(
+            self.waiting
+                .partition_point(|other| priority(other) < behind),
+            job,
+        );
     }
 
     /// A request in service is cancelled.
     pub(super) fn stop_writing(&mut self, cx: &Context<'_>, admission: u32) {
-        let Some(writing) = &mut self.writing else { return };
-        let read = writing.reading.take_if(|(answer, _)| answer.admission == admission);
-        let place = writing.answers.iter().position(|answer| answer.admission == admission);
+        let Some(writing) = &mut self.writing else {
+            return;
+        };
+        let read = writing
+            .reading
+            .take_if(|(answer, _)| answer.admission == admission);
+        let place = writing
+            .answers
+            .iter()
+            .position(|answer| answer.admission == admission);
         let written = place.map(|place| writing.answers.remove(place));
         if let Some(answer) = read.map(|(answer, _)| answer).or(written) {
             self.memory.hold(&cx.setup.parts, answer.demand, false);

@@ -27,7 +27,10 @@ const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drill/changes/prox
 const JUDGES: [(&str, &str); 5] = [
     ("haproxy", "haproxy -dW -c -f haproxy.cfg"),
     ("nginx", "nginx -t -p . -c nginx.conf"),
-    ("envoy", "envoy --mode validate --log-level error -c envoy.yaml"),
+    (
+        "envoy",
+        "envoy --mode validate --log-level error -c envoy.yaml",
+    ),
     ("caddy", "caddy validate --config Caddyfile"),
     (
         "traefik",
@@ -60,16 +63,29 @@ fn filled(template: &str, changes: &[Change]) -> String {
         let lines = change.lines.iter().filter(|line| Some(&*line.spot) == spot);
         let lines = lines.map(|line| format!("{indent}{}\n", line.text));
         let lines: String = lines.collect();
-        if lines.is_empty() { format!("{line}\n") } else { lines }
+        if lines.is_empty() {
+            format!("{line}\n")
+        } else {
+            lines
+        }
     };
     let each = |(number, change): (usize, &Change), text: &str| {
         let lines = text.lines().map(|line| spot(line, change));
-        lines.collect::<String>().replace("NUMBER", &number.to_string())
+        lines
+            .collect::<String>()
+            .replace("NUMBER", &number.to_string())
     };
-    let parts = template.split("# each\n").enumerate().map(|(part, text)| match part % 2 {
-        0 => text.to_owned(),
-        _ => changes.iter().enumerate().map(|change| each(change, text)).collect(),
-    });
+    let parts = template
+        .split("# each\n")
+        .enumerate()
+        .map(|(part, text)| match part % 2 {
+            0 => text.to_owned(),
+            _ => changes
+                .iter()
+                .enumerate()
+                .map(|change| each(change, text))
+                .collect(),
+        });
     parts.collect()
 }
 
@@ -94,11 +110,15 @@ fn problem_of_traefik(mut traefik: Command, folder: &Path, changes: usize) -> Op
     traefik.arg(format!("--entryPoints.traefik.address={address}"));
     let log = folder.join("log");
     let file = fs::File::create(&log).expect("a log");
-    traefik.stdout(file.try_clone().expect("a log")).stderr(file);
+    traefik
+        .stdout(file.try_clone().expect("a log"))
+        .stderr(file);
     let mut running = traefik.spawn().expect("started");
     let routes = || {
         let (mut stream, mut answer) = (TcpStream::connect(address).ok()?, String::new());
-        stream.write_all(b"GET /api/rawdata HTTP/1.0\r\n\r\n").ok()?;
+        stream
+            .write_all(b"GET /api/rawdata HTTP/1.0\r\n\r\n")
+            .ok()?;
         stream.read_to_string(&mut answer).ok()?;
         Some(answer.matches("\"rule\":\"Path(").count())
     };
@@ -120,7 +140,10 @@ fn refused(system: &str, command: &str, changes: &[Change]) -> Vec<String> {
     let file = command.rsplit([' ', '=']).next().expect("a file");
     let template = fs::read_to_string(Path::new(FILES).join(file)).expect(file);
     for (place, _) in CHANGES[system].as_table().expect("places") {
-        assert!(template.contains(&format!("# {place}\n")), "{file} has no line `# {place}`");
+        assert!(
+            template.contains(&format!("# {place}\n")),
+            "{file} has no line `# {place}`"
+        );
     }
     fs::write(folder.path().join(file), filled(&template, changes)).expect(file);
     match (problem(command, folder.path(), changes.len()), changes) {
@@ -128,7 +151,9 @@ fn refused(system: &str, command: &str, changes: &[Change]) -> Vec<String> {
         (Some(problem), [change]) => vec![format!("{}: {problem}", change.line)],
         (Some(_), _) => {
             let halves = changes.split_at(changes.len() / 2);
-            [halves.0, halves.1].map(|half| refused(system, command, half)).concat()
+            [halves.0, halves.1]
+                .map(|half| refused(system, command, half))
+                .concat()
         }
     }
 }
@@ -143,7 +168,9 @@ fn proxies_accept_all_changes() {
         let judges = JUDGES.map(|(system, command)| {
             let mut changes = joined(system);
             for line in changes.iter_mut().flat_map(|change| &mut change.lines) {
-                line.text = line.text.replace(Placeholder::HealthCheckPath.token(), "/up");
+                line.text = line
+                    .text
+                    .replace(Placeholder::HealthCheckPath.token(), "/up");
             }
             scope.spawn(move || refused(system, command, &changes))
         });
@@ -168,21 +195,31 @@ fn proxies_reject_placeholders() {
 }
 
 pub fn has_placeholder(change: &Change) -> bool {
-    change.lines.iter().any(|line| line.placeholders().next().is_some())
+    change
+        .lines
+        .iter()
+        .any(|line| line.placeholders().next().is_some())
 }
 
 #[test]
 fn combined_changes_share_equal_settings_and_conflict_on_different_ones() {
     let change = |text: &str| {
         let mut all = entries("nginx", 6).into_iter().map(|entry| entry.change);
-        all.find(|change| change.line.starts_with(text)).expect(text)
+        all.find(|change| change.line.starts_with(text))
+            .expect(text)
     };
     let with_max_fails = |text: &str| change(text).and(&change("max_fails=0")).expect(text);
     let both = with_max_fails("least_conn").and(&with_max_fails("proxy_connect_timeout"));
     let name = both.map(|both| both.line);
-    assert_eq!(name.as_deref(), Some("least_conn;  +  max_fails=0  +  proxy_connect_timeout 1s;"));
+    assert_eq!(
+        name.as_deref(),
+        Some("least_conn;  +  max_fails=0  +  proxy_connect_timeout 1s;")
+    );
     assert_eq!(change("least_conn").and(&change("random two")), None);
-    assert_eq!(with_max_fails("least_conn").and(&change("max_fails=0")), None);
+    assert_eq!(
+        with_max_fails("least_conn").and(&change("max_fails=0")),
+        None
+    );
 }
 
 #[test]
@@ -190,7 +227,10 @@ fn companions_are_changes_of_the_same_system() {
     for system in CHANGES.keys() {
         let entries = entries(system, 6);
         for name in entries.iter().flat_map(|entry| &entry.with) {
-            assert!(entries.iter().any(|entry| entry.change.line == *name), "{system}: {name}");
+            assert!(
+                entries.iter().any(|entry| entry.change.line == *name),
+                "{system}: {name}"
+            );
         }
     }
 }
@@ -200,9 +240,23 @@ fn drilled(toml: &str) -> [Vec<String>; 2] {
     let read = |overrides: &Overrides| parse(toml, overrides, &|_| Err(String::new()), &|_| None);
     let simulate: &Simulate<'_> = &|_| Err(String::new().into());
     let fleet = Fleet::new(toml, &[], &read, simulate).expect(toml);
-    let search = Search { fleet: &fleet, objective: Objective::default() };
-    let lines = search.candidates().into_iter().map(|change| change.line).collect();
-    [lines, fleet.accidents.iter().map(|accident| accident.name.clone()).collect()]
+    let search = Search {
+        fleet: &fleet,
+        objective: Objective::default(),
+    };
+    let lines = search
+        .candidates()
+        .into_iter()
+        .map(|change| change.line)
+        .collect();
+    [
+        lines,
+        fleet
+            .accidents
+            .iter()
+            .map(|accident| accident.name.clone())
+            .collect(),
+    ]
 }
 
 fn tried(toml: &str) -> Vec<String> {
@@ -221,16 +275,33 @@ fn each_fleet_has_accidents_and_lines_also_together() {
     ] {
         assert!(lines.iter().any(|own| own == line), "{line}: {lines:#?}");
     }
-    assert!(!lines.iter().any(|line| line == "database: workload.retries.max = 2"));
+    assert!(
+        !lines
+            .iter()
+            .any(|line| line == "database: workload.retries.max = 2")
+    );
     // A pool that is there keeps its size.
     let lines = tried(include_str!("../../../../../data/scenarios/database.toml"));
     let pool = "shop: at most 10 calls at once, and others fail without waiting";
     assert!(lines.iter().any(|line| line == pool), "{lines:#?}");
-    let of_one_server = lines.iter().filter_map(|line| line.strip_prefix("postgres: "));
-    assert!(of_one_server.clone().all(|line| line.starts_with("workload.")), "{lines:#?}");
+    let of_one_server = lines
+        .iter()
+        .filter_map(|line| line.strip_prefix("postgres: "));
+    assert!(
+        of_one_server
+            .clone()
+            .all(|line| line.starts_with("workload.")),
+        "{lines:#?}"
+    );
     assert!(of_one_server.count() > 0);
-    for name in ["after database has stood still for 10 s", "a server of service hangs"] {
-        assert!(accidents.iter().any(|own| own == name), "{name}: {accidents:#?}");
+    for name in [
+        "after database has stood still for 10 s",
+        "a server of service hangs",
+    ] {
+        assert!(
+            accidents.iter().any(|own| own == name),
+            "{name}: {accidents:#?}"
+        );
     }
 }
 
@@ -240,7 +311,10 @@ fn a_real_router_meets_a_hot_key_and_the_loss_of_a_decoder() {
     let fleet = include_str!("../../../../../data/scenarios/slow-replicas.toml");
     let [_, accidents] = drilled(&format!("prefill_servers = 2\n{fleet}"));
     for name in ["one key gets four in ten requests", "a decode server hangs"] {
-        assert!(accidents.iter().any(|own| own == name), "{name}: {accidents:#?}");
+        assert!(
+            accidents.iter().any(|own| own == name),
+            "{name}: {accidents:#?}"
+        );
     }
 }
 
@@ -254,8 +328,14 @@ fn lines_are_tried_where_they_change_anything() {
              servers = [{{ count = {servers}, capacity = 4, service.constant.mean = '9ms', liveness.interval = '9s', autoscale = {{ target = '70%', max = 8, up.servers = 1 }} }}]\n"
         )
     };
-    let [plain, zones] = [fleet("2", "6"), fleet("{ a = 1, b = 1 }", "{ a = 3, b = 3 }")];
-    for system in CHANGES.keys().filter(|system| !["lbsim", "caller"].contains(&&***system)) {
+    let [plain, zones] = [
+        fleet("2", "6"),
+        fleet("{ a = 1, b = 1 }", "{ a = 3, b = 3 }"),
+    ];
+    for system in CHANGES
+        .keys()
+        .filter(|system| !["lbsim", "caller"].contains(&&***system))
+    {
         let (policy, hook) = match &**system {
             "pods" => ("kubernetes", ""),
             "ingress_nginx" => ("nginx", "pre_stop = '0s', "),
@@ -273,13 +353,18 @@ fn lines_are_tried_where_they_change_anything() {
         let mut all = entries(system, 6);
         all.retain(|entry| !entry.needs.contains(&Condition::Dependencies));
         let names = all.into_iter().map(|entry| entry.change.line);
-        let untried: Vec<String> =
-            names.filter(|name| !tried.iter().any(|line| line.starts_with(name))).collect();
+        let untried: Vec<String> = names
+            .filter(|name| !tried.iter().any(|line| line.starts_with(name)))
+            .collect();
         assert!(untried.len() < 2, "{system}: {untried:?}");
     }
     let repeats = |timeout: &str| {
-        let lines = tried(&format!("{plain}[policy.envoy]\nworkload.timeout = '{timeout}'"));
-        lines.iter().any(|line| line.contains("per_try_timeout: 5s"))
+        let lines = tried(&format!(
+            "{plain}[policy.envoy]\nworkload.timeout = '{timeout}'"
+        ));
+        lines
+            .iter()
+            .any(|line| line.contains("per_try_timeout: 5s"))
     };
     assert_eq!(["3s", "5s", "6s"].map(repeats), [false, false, true]);
 }
@@ -304,29 +389,54 @@ pub fn meant(file: &str, change: Option<&Change>) -> (Scenario, Vec<Change>) {
     let simulate: &Simulate<'_> = &|_| Err(String::new().into());
     let fleet = Fleet::new(&toml, &[], &read, simulate).expect(file);
     let changes = [change.unwrap_or(&fleet.today).clone()];
-    let scenario = fleet.scenario(&fleet.accidents[0], &changes).expect(file).nameless(0);
-    let search = Search { fleet: &fleet, objective: Objective::default() };
-    (scenario, if change.is_none() { search.candidates() } else { Vec::new() })
+    let scenario = fleet
+        .scenario(&fleet.accidents[0], &changes)
+        .expect(file)
+        .nameless(0);
+    let search = Search {
+        fleet: &fleet,
+        objective: Objective::default(),
+    };
+    (
+        scenario,
+        if change.is_none() {
+            search.candidates()
+        } else {
+            Vec::new()
+        },
+    )
 }
 
 /// Goal: who makes the edits that a drill names has the load balancer that it has simulated.
 #[test]
 fn finished_lines_mean_what_was_simulated() {
     let mut wrong = Vec::new();
-    for EditCase { name, text, steps: expected } in &built_in(include_str!("edits.toml"), "case") {
+    for EditCase {
+        name,
+        text,
+        steps: expected,
+    } in &built_in(include_str!("edits.toml"), "case")
+    {
         let (today, changes) = meant(text, None);
         let file = Configured::new(name.to_owned(), text, &today.name).expect(name);
         let mut told = String::new();
         for change in changes.iter().filter(|change| change.hazard.is_none()) {
             told.extend(steps(Some(&file), change).iter().map(|step| step.text("")));
-            let Some(edits) = edits(Some(&file), change) else { continue };
+            let Some(edits) = edits(Some(&file), change) else {
+                continue;
+            };
             let [edited, simulated] = [meant(&file.with(&edits), None), meant(text, Some(change))]
                 .map(|(own, _)| format!("{:#?}", (own.balancer(0), &own.servers, &own.policies)));
-            let differ = edited.lines().zip(simulated.lines()).find(|(one, other)| one != other);
+            let differ = edited
+                .lines()
+                .zip(simulated.lines())
+                .find(|(one, other)| one != other);
             let differ = differ.filter(|_| !NEARLY.iter().any(|own| change.line.contains(own)));
             wrong.extend(differ.map(|lines| format!("{name}, {}: {lines:?}", change.line)));
         }
-        let missing = expected.iter().filter(|part| !told.contains(part.trim_end()));
+        let missing = expected
+            .iter()
+            .filter(|part| !told.contains(part.trim_end()));
         wrong.extend(missing.map(|part| format!("{part}\nis not in\n{told}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -343,7 +453,11 @@ fn connections_have_a_line_and_an_accident_where_they_matter() {
     };
     for (policy, more, text) in [
         ("istio", " }]\nmax_connections = 50", "maxConnections"),
-        ("kubernetes", ", handshake = '9ms' }]", "all clients connect again"),
+        (
+            "kubernetes",
+            ", handshake = '9ms' }]",
+            "all clients connect again",
+        ),
     ] {
         assert!(
             fleet(policy, more).contains(text) && !fleet(policy, " }]").contains(text),
@@ -355,14 +469,23 @@ fn connections_have_a_line_and_an_accident_where_they_matter() {
 /// JSON is YAML too.
 #[test]
 fn fragments_have_the_syntax_of_their_system() {
-    for system in CHANGES.keys().filter(|own| JUDGES.iter().all(|(other, _)| own != other)) {
+    for system in CHANGES
+        .keys()
+        .filter(|own| JUDGES.iter().all(|(other, _)| own != other))
+    {
         for change in joined(system) {
             for lines in change.places() {
                 let place = &lines[0].place;
-                let text = lines.iter().map(|line| &*line.text).collect::<Vec<_>>().join("\n");
+                let text = lines
+                    .iter()
+                    .map(|line| &*line.text)
+                    .collect::<Vec<_>>()
+                    .join("\n");
                 let problem = match &system[..] {
                     "lbsim" => text.parse::<Table>().err().map(|error| error.to_string()),
-                    _ => Yaml::load_from_str(&text).err().map(|error| error.to_string()),
+                    _ => Yaml::load_from_str(&text)
+                        .err()
+                        .map(|error| error.to_string()),
                 };
                 assert_eq!(problem, None, "{system}, {place}:\n{text}");
             }

@@ -52,11 +52,18 @@ fn allowed(file: &str) -> Vec<Change> {
 }
 
 fn hazards(file: &str) -> Vec<Hazard> {
-    meant(file, None).1.iter().filter_map(|change| change.hazard).collect()
+    meant(file, None)
+        .1
+        .iter()
+        .filter_map(|change| change.hazard)
+        .collect()
 }
 
 fn containing<'c>(changes: &'c [Change], text: &str) -> Vec<&'c Change> {
-    changes.iter().filter(|change| change.line.contains(text)).collect()
+    changes
+        .iter()
+        .filter(|change| change.line.contains(text))
+        .collect()
 }
 
 #[test]
@@ -64,34 +71,76 @@ fn http_directives_are_only_for_http_backends() {
     let cases = [
         ("httpchk", haproxy("mode http"), haproxy("mode tcp")),
         ("retry-on", haproxy("mode http"), haproxy("mode tcp")),
-        ("retry-on", format!("defaults\nmode http\n{}", haproxy("")), haproxy("")),
-        ("retry-on", haproxy("mode http"), format!("defaults\nmode http\n{}", haproxy("mode tcp"))),
-        ("proxy_", nginx("http", NGINX_HTTP), nginx("stream", "proxy_pass app;")),
-        ("proxy_", nginx("http", NGINX_HTTP), nginx("stream", "proxy_pass $name;")),
-        ("proxy_", nginx("http", NGINX_HTTP), nginx("http", "location / { fastcgi_pass app; }")),
+        (
+            "retry-on",
+            format!("defaults\nmode http\n{}", haproxy("")),
+            haproxy(""),
+        ),
+        (
+            "retry-on",
+            haproxy("mode http"),
+            format!("defaults\nmode http\n{}", haproxy("mode tcp")),
+        ),
+        (
+            "proxy_",
+            nginx("http", NGINX_HTTP),
+            nginx("stream", "proxy_pass app;"),
+        ),
+        (
+            "proxy_",
+            nginx("http", NGINX_HTTP),
+            nginx("stream", "proxy_pass $name;"),
+        ),
+        (
+            "proxy_",
+            nginx("http", NGINX_HTTP),
+            nginx("http", "location / { fastcgi_pass app; }"),
+        ),
         (
             "proxy_",
             nginx("http", NGINX_HTTP),
             nginx("http", "location / { grpc_pass grpc://app; }"),
         ),
-        ("health_uri", caddy("transport http"), caddy("transport fastcgi")),
-        ("http_health_check", envoy(ENVOY_HTTP), envoy("{cluster: app}")),
+        (
+            "health_uri",
+            caddy("transport http"),
+            caddy("transport fastcgi"),
+        ),
+        (
+            "http_health_check",
+            envoy(ENVOY_HTTP),
+            envoy("{cluster: app}"),
+        ),
         (
             "retry_policy",
             envoy(ENVOY_HTTP),
             envoy("{weighted_clusters: {clusters: [{name: app}]}}"),
         ),
-        ("httpGet", istio("ports: [{name: http-web}]"), istio("ports: [{name: redis}]")),
+        (
+            "httpGet",
+            istio("ports: [{name: http-web}]"),
+            istio("ports: [{name: redis}]"),
+        ),
         (
             "httpGet",
             istio("ports: [{name: http}]"),
             istio("readinessProbe: {tcpSocket: {port: 1}}"),
         ),
-        ("httpGet", istio("ports: [{name: http}]"), istio("ports: [{name: sql}, {name: http}]")),
+        (
+            "httpGet",
+            istio("ports: [{name: http}]"),
+            istio("ports: [{name: sql}, {name: http}]"),
+        ),
     ];
     for (directive, http, other) in cases {
-        assert!(!containing(&allowed(&http), directive).is_empty(), "{directive}:\n{http}");
-        assert!(containing(&allowed(&other), directive).is_empty(), "{directive}:\n{other}");
+        assert!(
+            !containing(&allowed(&http), directive).is_empty(),
+            "{directive}:\n{http}"
+        );
+        assert!(
+            containing(&allowed(&other), directive).is_empty(),
+            "{directive}:\n{other}"
+        );
         assert!(hazards(&other).contains(&Hazard::NotHttp), "{other}");
     }
 }
@@ -113,7 +162,12 @@ fn a_new_health_check_asks_for_its_path_and_is_never_a_finished_edit() {
         assert_eq!(checks.len(), 1, "{text}");
         assert!(file.is_some() && has_placeholder(&checks[0]), "{text}");
         assert_eq!(edits(file.as_ref(), &checks[0]), None, "{text}");
-        assert!(steps(file.as_ref(), &checks[0])[0].what.contains("Replace `{{your"), "{text}");
+        assert!(
+            steps(file.as_ref(), &checks[0])[0]
+                .what
+                .contains("Replace `{{your"),
+            "{text}"
+        );
     }
 }
 
@@ -127,7 +181,10 @@ fn an_existing_health_check_keeps_its_path() {
     ];
     for text in files {
         let changes = allowed(&text);
-        assert!(changes.iter().any(|change| change.sets("health_checks")), "{text}");
+        assert!(
+            changes.iter().any(|change| change.sets("health_checks")),
+            "{text}"
+        );
         assert!(!changes.iter().any(has_placeholder), "{text}");
     }
 }
@@ -136,7 +193,9 @@ fn an_existing_health_check_keeps_its_path() {
 fn no_change_lets_outlier_detection_eject_most_servers() {
     let systems: Table = include_str!("../changes.toml").parse().expect("TOML");
     for entry in systems.keys().flat_map(|system| entries(system, 6)) {
-        let Some(detection) = entry.change.settings.get("outlier_ejection") else { continue };
+        let Some(detection) = entry.change.settings.get("outlier_ejection") else {
+            continue;
+        };
         let is_off = detection.get("consecutive_failures") == Some(&0.into());
         let fraction = detection.get("max_ejected").and_then(Value::as_float);
         let is_capped = fraction.is_some_and(|fraction| fraction <= EJECTED_FRACTION_MAX);
@@ -148,8 +207,14 @@ fn no_change_lets_outlier_detection_eject_most_servers() {
 fn nginx_counts_no_more_failures_unless_max_fails_is_off() {
     let changes = allowed(&nginx("http", NGINX_HTTP));
     for directive in ["http_500", "proxy_read_timeout"] {
-        let [change] = containing(&changes, directive)[..] else { panic!("{directive}") };
-        assert_eq!(at(&change.settings, "max_fails"), Some(&0.into()), "{directive}");
+        let [change] = containing(&changes, directive)[..] else {
+            panic!("{directive}")
+        };
+        assert_eq!(
+            at(&change.settings, "max_fails"),
+            Some(&0.into()),
+            "{directive}"
+        );
         assert_eq!(change.most_retries(), Some(2), "{directive}");
         assert!(change.sets("connect_timeout"), "{directive}");
     }
@@ -158,13 +223,22 @@ fn nginx_counts_no_more_failures_unless_max_fails_is_off() {
 #[test]
 fn retries_after_a_response_have_a_guard_and_a_cap() {
     for (file, guard) in [
-        (haproxy("mode http"), "http-request disable-l7-retry unless METH_GET"),
+        (
+            haproxy("mode http"),
+            "http-request disable-l7-retry unless METH_GET",
+        ),
         (envoy(ENVOY_HTTP), "retriable_request_headers"),
     ] {
         let mut changes = allowed(&file);
         changes.retain(Change::replays_requests);
-        let [change] = &changes[..] else { panic!("{changes:#?}") };
-        assert!(change.line.contains(guard) && change.most_retries() <= Some(2), "{}", change.line);
+        let [change] = &changes[..] else {
+            panic!("{changes:#?}")
+        };
+        assert!(
+            change.line.contains(guard) && change.most_retries() <= Some(2),
+            "{}",
+            change.line
+        );
     }
     let without_guard = istio("ports: [{name: http}]");
     assert!(containing(&allowed(&without_guard), "retryOn").is_empty());
@@ -175,18 +249,51 @@ fn retries_after_a_response_have_a_guard_and_a_cap() {
 fn settings_that_the_file_relies_on_are_not_changed() {
     let unchecked = |directives: &str| haproxy(directives).replace(" check", "");
     let nginx_location = |directive: &str| {
-        nginx("http", &format!("location / {{\nproxy_pass http://app;\n{directive}\n}}"))
+        nginx(
+            "http",
+            &format!("location / {{\nproxy_pass http://app;\n{directive}\n}}"),
+        )
     };
     let observe = "mode http\ndefault-server observe layer7 on-error sudden-death";
     let plain_nginx = nginx_location("");
     let with_backup = plain_nginx.replace("2:80;", "2:80 backup;");
     let cases = [
-        ("balance", haproxy("balance static-rr"), haproxy("balance source"), Hazard::KeptSetting),
-        ("lb_policy", caddy("lb_policy random"), caddy("lb_policy first"), Hazard::KeptSetting),
-        ("check", unchecked(""), unchecked("option httpchk GET /up"), Hazard::KeptSetting),
-        ("check", unchecked(""), unchecked("default-server track a/b"), Hazard::KeptSetting),
-        ("check", unchecked("mode http"), unchecked(observe), Hazard::KeptSetting),
-        ("retry-on", haproxy("mode http"), haproxy(observe), Hazard::KeptSetting),
+        (
+            "balance",
+            haproxy("balance static-rr"),
+            haproxy("balance source"),
+            Hazard::KeptSetting,
+        ),
+        (
+            "lb_policy",
+            caddy("lb_policy random"),
+            caddy("lb_policy first"),
+            Hazard::KeptSetting,
+        ),
+        (
+            "check",
+            unchecked(""),
+            unchecked("option httpchk GET /up"),
+            Hazard::KeptSetting,
+        ),
+        (
+            "check",
+            unchecked(""),
+            unchecked("default-server track a/b"),
+            Hazard::KeptSetting,
+        ),
+        (
+            "check",
+            unchecked("mode http"),
+            unchecked(observe),
+            Hazard::KeptSetting,
+        ),
+        (
+            "retry-on",
+            haproxy("mode http"),
+            haproxy(observe),
+            Hazard::KeptSetting,
+        ),
         (
             "proxy_read_timeout",
             nginx_location("proxy_next_upstream timeout;"),
@@ -202,8 +309,14 @@ fn settings_that_the_file_relies_on_are_not_changed() {
         ("max_fails=0", plain_nginx, with_backup, Hazard::NoFailover),
     ];
     for (directive, free, relying, hazard) in cases {
-        assert!(!containing(&allowed(&free), directive).is_empty(), "{directive}:\n{free}");
-        assert!(containing(&allowed(&relying), directive).is_empty(), "{directive}:\n{relying}");
+        assert!(
+            !containing(&allowed(&free), directive).is_empty(),
+            "{directive}:\n{free}"
+        );
+        assert!(
+            containing(&allowed(&relying), directive).is_empty(),
+            "{directive}:\n{relying}"
+        );
         assert!(hazards(&relying).contains(&hazard), "{relying}");
     }
 }
@@ -222,18 +335,37 @@ fn assessed(current: &str, change: &str, guard: Option<&str>) -> Result<Vec<Risk
 fn only_retries_of_requests_that_reached_a_server_need_a_guard() {
     let retries = |kind: &str| format!("workload.retries = {{ max = 2, on = ['{kind}'] }}");
     for kind in ["lost", "failed", "timed_out"] {
-        assert_eq!(assessed("", &retries(kind), None), Err(Hazard::UnguardedRetries));
+        assert_eq!(
+            assessed("", &retries(kind), None),
+            Err(Hazard::UnguardedRetries)
+        );
     }
     assert_eq!(assessed("", &retries("refused"), None), Ok(Vec::new()));
-    let risk = Risk::Retries { guard: "GET".to_owned(), attempts: 3, measured_load: None };
-    assert_eq!(assessed("", &retries("failed"), Some("GET")), Ok(vec![risk]));
+    let risk = Risk::Retries {
+        guard: "GET".to_owned(),
+        attempts: 3,
+        measured_load: None,
+    };
+    assert_eq!(
+        assessed("", &retries("failed"), Some("GET")),
+        Ok(vec![risk])
+    );
     // The kinds that are retried today count if the change only raises the limit.
     let current = retries("lost");
-    assert_eq!(assessed(&current, "workload.retries.max = 3", None), Err(Hazard::UnguardedRetries));
-    assert_eq!(assessed(&current, "workload.retries.max = 2", None), Ok(Vec::new()));
+    assert_eq!(
+        assessed(&current, "workload.retries.max = 3", None),
+        Err(Hazard::UnguardedRetries)
+    );
+    assert_eq!(
+        assessed(&current, "workload.retries.max = 2", None),
+        Ok(Vec::new())
+    );
     let after_timeouts = "workload.retries = { max = 1, attempt_timeout = '9s' }";
     let shorter = "workload.retries.attempt_timeout = '5s'";
-    assert_eq!(assessed(after_timeouts, shorter, None), Err(Hazard::UnguardedRetries));
+    assert_eq!(
+        assessed(after_timeouts, shorter, None),
+        Err(Hazard::UnguardedRetries)
+    );
 }
 
 #[test]
@@ -245,17 +377,34 @@ fn detection_that_can_eject_most_servers_gets_no_more_failures_to_count() {
         )
     };
     let timeout = |time: &str| format!("workload.retries.attempt_timeout = '{time}'");
-    for change in ["workload.retries = { max = 1, on = ['failed'] }", &timeout("4s")] {
-        assert!(assessed(&current(0.5), change, Some("GET")).is_ok(), "{change}");
-        assert_eq!(assessed(&current(0.51), change, Some("GET")), Err(Hazard::MassEjection));
+    for change in [
+        "workload.retries = { max = 1, on = ['failed'] }",
+        &timeout("4s"),
+    ] {
+        assert!(
+            assessed(&current(0.5), change, Some("GET")).is_ok(),
+            "{change}"
+        );
+        assert_eq!(
+            assessed(&current(0.51), change, Some("GET")),
+            Err(Hazard::MassEjection)
+        );
     }
-    assert_eq!(assessed(&current(1.0), &timeout("5s"), None), Ok(Vec::new()));
+    assert_eq!(
+        assessed(&current(1.0), &timeout("5s"), None),
+        Ok(Vec::new())
+    );
 }
 
 #[test]
 fn a_shorter_health_check_timeout_is_a_risk() {
     let change = "health_checks.timeout = '200ms'";
-    let risk = Risk::CheckTimeout { timeout_ns: 200 * MILLISECOND };
-    assert_eq!(assessed("health_checks.timeout = '201ms'", change, None), Ok(vec![risk]));
+    let risk = Risk::CheckTimeout {
+        timeout_ns: 200 * MILLISECOND,
+    };
+    assert_eq!(
+        assessed("health_checks.timeout = '201ms'", change, None),
+        Ok(vec![risk])
+    );
     assert_eq!(assessed(change, change, None), Ok(Vec::new()));
 }

@@ -43,14 +43,20 @@ pub struct Program {
 pub fn is_news(line: &str) -> bool {
     // Behind what syslog writes.
     let text = line.split_once("]: ").map_or(line, |(_, text)| text);
-    let after_time = text.split_once("] ").and_then(|(_, rest)| rest.split(' ').next());
-    after_time.map_or(text.starts_with(char::is_alphabetic), |word| word.ends_with(':'))
+    let after_time = text
+        .split_once("] ")
+        .and_then(|(_, rest)| rest.split(' ').next());
+    after_time.map_or(text.starts_with(char::is_alphabetic), |word| {
+        word.ends_with(':')
+    })
 }
 
 /// Whether a field begins like `9/9`, in which a 9 stands for any number, and `$` for the end.
 fn is_like(field: &str, start: &str) -> bool {
     let unsigned = field.chars().filter(|c| !matches!(c, '-' | '+'));
-    let mut shape: Vec<char> = unsigned.map(|c| if c.is_ascii_digit() { '9' } else { c }).collect();
+    let mut shape: Vec<char> = unsigned
+        .map(|c| if c.is_ascii_digit() { '9' } else { c })
+        .collect();
     shape.dedup_by(|next, c| (*next, *c) == ('9', '9'));
     (String::from_iter(shape) + "$").starts_with(start)
 }
@@ -70,7 +76,10 @@ pub fn requests<'a>(lines: &[&'a str]) -> Vec<Vec<&'a str>> {
         let fields = split::text(line);
         let from = start(&fields)?;
         let is_part = |field: &&str| field.starts_with('"') || is_like(field, "9/9/9");
-        fields[from + 1..].iter().any(is_part).then(|| fields[from..].to_vec())
+        fields[from + 1..]
+            .iter()
+            .any(is_part)
+            .then(|| fields[from..].to_vec())
     });
     split.collect()
 }
@@ -84,7 +93,13 @@ pub fn columns(mut lines: Vec<Vec<&str>>) -> Vec<Column> {
     lines.retain(|fields| fields.len() == usual);
     let column = |number: usize| {
         let name = split::name(lines[0][number]).map_or_else(|| number.to_string(), str::to_owned);
-        (name, lines.iter().map(|fields| split::value(fields[number]).to_owned()).collect())
+        (
+            name,
+            lines
+                .iter()
+                .map(|fields| split::value(fields[number]).to_owned())
+                .collect(),
+        )
     };
     (0..usual).map(column).collect()
 }
@@ -92,8 +107,11 @@ pub fn columns(mut lines: Vec<Vec<&str>>) -> Vec<Column> {
 impl Program {
     /// The program that wrote these columns.
     pub fn of(columns: &[Column]) -> Option<Self> {
-        let has_name =
-            |name: &String| columns.iter().any(|column| names::plain(&column.0).0.ends_with(name));
+        let has_name = |name: &String| {
+            columns
+                .iter()
+                .any(|column| names::plain(&column.0).0.ends_with(name))
+        };
         let has_shape = |(number, shape): (&String, &String)| {
             let column = columns.iter().find(|column| column.0 == *number);
             column.is_some_and(|column| are_most(&column.1, |value| is_like(value, shape)))
@@ -101,8 +119,19 @@ impl Program {
         let matches = |format: &&LogFormat| {
             format.columns.iter().all(has_name) && format.shapes.iter().all(has_shape)
         };
-        let LogFormat { name, system, stamp, fields, .. } = FORMATS.iter().find(matches)?;
-        Some(Self { name, system, stamp: Stamp::named(stamp), parts: fields })
+        let LogFormat {
+            name,
+            system,
+            stamp,
+            fields,
+            ..
+        } = FORMATS.iter().find(matches)?;
+        Some(Self {
+            name,
+            system,
+            stamp: Stamp::named(stamp),
+            parts: fields,
+        })
     }
 }
 
@@ -126,7 +155,9 @@ pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
         };
         if names::says(Part::Status, values) {
             put(Part::Status, number, 0);
-        } else if are_most(values, |value| value.find('.') == Some(10) && is_like(value, "9.9")) {
+        } else if are_most(values, |value| {
+            value.find('.') == Some(10) && is_like(value, "9.9")
+        }) {
             // NGINX's `$msec`, `1795514400.123`, is more exact than the time in brackets.
             put(Part::Time, number, SECOND);
         } else if are_most(values, |value| seconds(value).is_some()) {
@@ -144,8 +175,12 @@ pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
     let mut parts = [Part::Took, Part::Service].into_iter();
     for (_, number) in times {
         // `31.205 ms`
-        let unit_ns = columns.get(number + 1).and_then(|(_, next)| unit(next.first()?));
-        parts.by_ref().any(|part| put(part, number, unit_ns.unwrap_or(SECOND)));
+        let unit_ns = columns
+            .get(number + 1)
+            .and_then(|(_, next)| unit(next.first()?));
+        parts
+            .by_ref()
+            .any(|part| put(part, number, unit_ns.unwrap_or(SECOND)));
     }
     let (name, system, stamp) = match fields[Part::Took as usize] {
         // It has the time of the start, %t, with %D.
@@ -153,12 +188,22 @@ pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
         Some(_) => ("NGINX", "nginx", Stamp::End),
         None => ("web server", "", Stamp::End),
     };
-    Program { name, system, stamp: Some(stamp), ..Program::default() }
+    Program {
+        name,
+        system,
+        stamp: Some(stamp),
+        ..Program::default()
+    }
 }
 
 /// `192.0.2.1:8080`, lists of such addresses, or URLs. Names of hosts are what clients ask for, and clients have many ports.
 fn are_servers(values: &[String]) -> bool {
-    let port = |value: &str| value.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
+    let port = |value: &str| {
+        value
+            .rsplit(':')
+            .next()
+            .and_then(|port| port.parse::<u16>().ok())
+    };
     let is_address = |value: &str| {
         let last = value.rsplit([',', ' ']).next().unwrap_or(value);
         let is_url = value.contains("://") && port(value).is_some();
@@ -174,9 +219,16 @@ fn microseconds(columns: &[Column]) -> Option<usize> {
     const HEADERS: u64 = 2_000;
     /// Half of all requests take longer than this, or the numbers are whole seconds, `%T`.
     const LEAST_US: u64 = 100;
-    let numbers = |column: usize| columns[column].1.iter().map(|value| value.parse::<u64>().ok());
+    let numbers = |column: usize| {
+        columns[column]
+            .1
+            .iter()
+            .map(|value| value.parse::<u64>().ok())
+    };
     (4..columns.len()).rev().find(|&column| {
-        let Some(mut values) = numbers(column).collect::<Option<Vec<u64>>>() else { return false };
+        let Some(mut values) = numbers(column).collect::<Option<Vec<u64>>>() else {
+            return false;
+        };
         let mut sizes = numbers(3).map(Option::unwrap_or_default).zip(&values);
         let is_size = sizes.all(|(size, value)| (size..size + HEADERS).contains(value));
         values.sort_unstable();

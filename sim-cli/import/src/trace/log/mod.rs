@@ -73,8 +73,14 @@ impl FromStr for NamedField {
         let (part, name) = text.split_once('=').ok_or_else(form)?;
         let part = Part::named(part).ok_or_else(form)?;
         let with_unit = name.rsplit_once(':').map(|(name, text)| (name, unit(text)));
-        let (name, unit_ns) = with_unit.filter(|found| found.1.is_some()).unwrap_or((name, None));
-        Ok(Self { part, name: name.to_owned(), unit_ns })
+        let (name, unit_ns) = with_unit
+            .filter(|found| found.1.is_some())
+            .unwrap_or((name, None));
+        Ok(Self {
+            part,
+            name: name.to_owned(),
+            unit_ns,
+        })
     }
 }
 
@@ -93,7 +99,12 @@ struct Field {
 
 impl Field {
     fn new(columns: &[Column], number: usize, unit_ns: Nanos) -> Self {
-        Self { name: columns[number].0.clone(), number, inner: None, unit_ns }
+        Self {
+            name: columns[number].0.clone(),
+            number,
+            inner: None,
+            unit_ns,
+        }
     }
 }
 
@@ -154,7 +165,9 @@ impl Entry<'_> {
             Part::Server => text.rsplit([',', ' ']).next().unwrap_or(text),
             // The path in `GET /a HTTP/1.1`.
             Part::Key => {
-                let path = text.split_once(' ').and_then(|(_, rest)| rest.rsplit_once(" HTTP/"));
+                let path = text
+                    .split_once(' ')
+                    .and_then(|(_, rest)| rest.rsplit_once(" HTTP/"));
                 path.map_or(text, |(path, _)| path)
             }
             // Each connection has a port of its own.
@@ -187,9 +200,14 @@ impl Log {
             lines.retain(|line| !line.starts_with('#'));
             lines.insert(0, header);
         }
-        let Some(first) = lines.first() else { return Err("is empty".to_owned()) };
+        let Some(first) = lines.first() else {
+            return Err("is empty".to_owned());
+        };
         let summaries = ["1/(1-Percentile)", "Interval_Compressed_Histogram"];
-        if lines.iter().any(|line| summaries.iter().any(|mark| line.contains(mark))) {
+        if lines
+            .iter()
+            .any(|line| summaries.iter().any(|mark| line.contains(mark)))
+        {
             return Err("has percentiles, and no single requests: give the access log instead, or write them into a scenario: \
                         lbsim new --service p50=42ms,p99=300ms"
                 .to_owned());
@@ -203,7 +221,9 @@ impl Log {
         } else if let Some(separator) = names::separator(first, named, header.is_some()) {
             (names::of_table(&lines, separator), Syntax::Table(separator))
         } else if requests.is_empty() {
-            return Err(format!("is no log that lbsim knows; its first line is `{first:.100}`"));
+            return Err(format!(
+                "is no log that lbsim knows; its first line is `{first:.100}`"
+            ));
         } else {
             (known::columns(requests), Syntax::Text)
         };
@@ -220,12 +240,25 @@ impl Log {
     pub fn stated(header: &str, named: &[NamedField]) -> Result<Self, String> {
         let columns = names::of_table(&[header], b',');
         let mut fields = [const { None }; PARTS];
-        for NamedField { part, name, unit_ns } in named {
+        for NamedField {
+            part,
+            name,
+            unit_ns,
+        } in named
+        {
             fields[*part as usize] = Some(names::field(name, &columns, unit_ns.unwrap_or(0))?);
         }
         let key = fields[Part::Key as usize].as_ref().map(|_| Part::Key);
         let (name, system, stamp, syntax) = ("", "", Stamp::Start, Syntax::Table(b','));
-        Ok(Self { name, system, stamp, resolution_ns: 1, key, syntax, fields })
+        Ok(Self {
+            name,
+            system,
+            stamp,
+            resolution_ns: 1,
+            key,
+            syntax,
+            fields,
+        })
     }
 
     /// Follows a comment that names the columns of the lines below it.
@@ -259,8 +292,16 @@ impl Log {
         let Some(Field { name, unit_ns, .. }) = &self.fields[Part::Took as usize] else {
             return "no response times".to_owned();
         };
-        let after = if self.syntax == Syntax::Text { " after the time" } else { "" };
-        let unit = if *unit_ns > 0 { &format!(" in units of {}", show(*unit_ns)) } else { "" };
+        let after = if self.syntax == Syntax::Text {
+            " after the time"
+        } else {
+            ""
+        };
+        let unit = if *unit_ns > 0 {
+            &format!(" in units of {}", show(*unit_ns))
+        } else {
+            ""
+        };
         format!("response times from field {name}{after}{unit}")
     }
 
@@ -272,14 +313,19 @@ impl Log {
             _ if self.system == "haproxy" && known::is_news(line) => return Ok(None),
             texts => texts?,
         };
-        texts.iter_mut().filter(|text| is_nothing(text)).for_each(|text| *text = "".into());
+        texts
+            .iter_mut()
+            .filter(|text| is_nothing(text))
+            .for_each(|text| *text = "".into());
         let text = |part: Part| &*texts[part as usize];
         // k6 writes of other things too.
         if self.has(Part::Kind) && text(Part::Kind) != "http_req_duration" {
             return Ok(None);
         }
         let wrong = |part: Part| {
-            let name = self.fields[part as usize].as_ref().map_or("", |field| &field.name);
+            let name = self.fields[part as usize]
+                .as_ref()
+                .map_or("", |field| &field.name);
             let what = match part {
                 Part::Status => "status",
                 Part::Prompt | Part::Output | Part::Key => "part of a prompt",
@@ -296,13 +342,17 @@ impl Log {
             text if text.starts_with("Non HTTP") => 0,
             status => status.parse().map_err(|_| wrong(Part::Status))?,
         };
-        let (mut stamp_ns, _) = self.stamp(text(Part::Time)).ok_or_else(|| wrong(Part::Time))?;
+        let (mut stamp_ns, _) = self
+            .stamp(text(Part::Time))
+            .ok_or_else(|| wrong(Part::Time))?;
         if self.resolution_ns == SECOND {
             stamp_ns += within_second(stamp_ns, number);
         }
         let length = |part| parse_length(text(part), self.unit_ns(part)).map_err(|()| wrong(part));
         let took_ns = match parse_date_time(text(Part::Took)) {
-            Some(start_ns) => u64::try_from(stamp_ns - start_ns).ok().filter(|ns| *ns < LENGTH_MAX),
+            Some(start_ns) => u64::try_from(stamp_ns - start_ns)
+                .ok()
+                .filter(|ns| *ns < LENGTH_MAX),
             None => length(Part::Took)?,
         };
         let waited_ns = length(Part::Waited)?.unwrap_or(0);
@@ -324,8 +374,16 @@ impl Log {
         };
         let is_own = (self.has(Part::Server) && text(Part::Server).is_empty())
             || (self.has(Part::Took) && took_ns.is_none());
-        let entry =
-            Entry { log: self, stamp_ns, took_ns, waited_ns, at_server_ns, status, prompt, texts };
+        let entry = Entry {
+            log: self,
+            stamp_ns,
+            took_ns,
+            waited_ns,
+            at_server_ns,
+            status,
+            prompt,
+            texts,
+        };
         Ok(Some(entry).filter(|entry| !(is_own && entry.is_good())))
     }
 
@@ -340,7 +398,9 @@ impl Log {
     }
 
     fn unit_ns(&self, part: Part) -> Nanos {
-        self.fields[part as usize].as_ref().map_or(0, |field| field.unit_ns)
+        self.fields[part as usize]
+            .as_ref()
+            .map_or(0, |field| field.unit_ns)
     }
 
     /// The text of each part; empty where the line says nothing.
@@ -356,19 +416,37 @@ impl Log {
             Syntax::Text => split::text(line),
         };
         let is_text = self.syntax == Syntax::Text;
-        let from = if is_text { known::start(&fields).ok_or("has no time")? } else { 0 };
-        let last = self.fields.iter().flatten().map(|field| field.number).max().unwrap_or(0);
+        let from = if is_text {
+            known::start(&fields).ok_or("has no time")?
+        } else {
+            0
+        };
+        let last = self
+            .fields
+            .iter()
+            .flatten()
+            .map(|field| field.number)
+            .max()
+            .unwrap_or(0);
         if fields.len() <= from + last {
-            return Err(format!("has {} of {} fields", fields.len(), from + last + 1));
+            return Err(format!(
+                "has {} of {} fields",
+                fields.len(),
+                from + last + 1
+            ));
         }
         let mut parts = self.fields.each_ref().map(|field| {
-            let Some(Field { number, inner, .. }) = field else { return "" };
+            let Some(Field { number, inner, .. }) = field else {
+                return "";
+            };
             let text = fields[from + number];
             let text = if is_text { split::value(text) } else { text };
             inner.map_or(text, |(first, end)| split::timers(text, first, end))
         });
         if is_text {
-            let request = fields[from + 1..].iter().find(|field| field.starts_with('"'));
+            let request = fields[from + 1..]
+                .iter()
+                .find(|field| field.starts_with('"'));
             parts[Part::Key as usize] = request.map_or("", |text| split::value(text));
             if from > 0 && !self.has(Part::Client) {
                 parts[Part::Client as usize] = split::client(&fields[..from]);

@@ -29,7 +29,10 @@ fn scalar(value: &Value) -> Option<String> {
 /// The text of a field that may be within others: `req.latency`. Names may have points themselves.
 pub fn text(object: &Value, name: &str) -> Option<String> {
     let inner = |(point, _)| text(object.get(&name[..point])?, &name[point + 1..]);
-    object.get(name).and_then(scalar).or_else(|| name.match_indices('.').find_map(inner))
+    object
+        .get(name)
+        .and_then(scalar)
+        .or_else(|| name.match_indices('.').find_map(inner))
 }
 
 /// A name without signs and in small letters, and its unit: `responseTime_ms` is `responsetime` in ms.
@@ -43,7 +46,10 @@ pub fn plain(name: &str) -> (String, Option<Nanos>) {
     }
     let words = words.to_lowercase();
     let mut words: Vec<&str> = words.split_whitespace().collect();
-    let unit_ns = words.last().filter(|_| words.len() > 1).and_then(|word| unit(word));
+    let unit_ns = words
+        .last()
+        .filter(|_| words.len() > 1)
+        .and_then(|word| unit(word));
     if unit_ns.is_some() {
         words.pop();
     }
@@ -68,7 +74,13 @@ struct PartNames {
 /// The meaning of each name in `names.toml`. A name that several parts have belongs to the first.
 static MEANINGS: LazyLock<BTreeMap<String, Meaning>> = LazyLock::new(|| {
     let mut meanings = BTreeMap::new();
-    for PartNames { part, names, units, stamps } in built_in(include_str!("names.toml"), "part") {
+    for PartNames {
+        part,
+        names,
+        units,
+        stamps,
+    } in built_in(include_str!("names.toml"), "part")
+    {
         let part = Part::named(&part).expect("a part");
         for (rank, name) in names.into_iter().enumerate() {
             let unit_ns = units.get(&name).and_then(|name| unit(name));
@@ -81,17 +93,22 @@ static MEANINGS: LazyLock<BTreeMap<String, Meaning>> = LazyLock::new(|| {
 
 /// What a field is by its name. Whole names come before last words: `url.path` before `path` in another object.
 pub fn meaning(name: &str) -> Option<Meaning> {
-    [name, name.rsplit('.').next()?].into_iter().find_map(|name| {
-        let (name, unit_ns) = plain(name);
-        let (part, rank, fixed_ns, stamp) = *MEANINGS.get(&*name)?;
-        Some((part, rank, unit_ns.or(fixed_ns), stamp))
-    })
+    [name, name.rsplit('.').next()?]
+        .into_iter()
+        .find_map(|name| {
+            let (name, unit_ns) = plain(name);
+            let (part, rank, fixed_ns, stamp) = *MEANINGS.get(&*name)?;
+            Some((part, rank, unit_ns.or(fixed_ns), stamp))
+        })
 }
 
 /// The fields of JSON objects.
 pub fn of_objects(lines: &[&str]) -> Vec<Column> {
     let mut columns = BTreeMap::new();
-    for object in lines.iter().filter_map(|line| serde_json::from_str(line).ok()) {
+    for object in lines
+        .iter()
+        .filter_map(|line| serde_json::from_str(line).ok())
+    {
         flatten(&object, "", &mut columns);
     }
     columns.into_iter().collect()
@@ -136,10 +153,16 @@ pub fn separator(header: &str, named: &[NamedField], is_sure: bool) -> Option<u8
 
 /// The columns of a table with a header.
 pub fn of_table(lines: &[&str], separator: u8) -> Vec<Column> {
-    let rows: Vec<Vec<&str>> = lines.iter().map(|line| split::table(line, separator)).collect();
+    let rows: Vec<Vec<&str>> = lines
+        .iter()
+        .map(|line| split::table(line, separator))
+        .collect();
     let values = |number: usize| rows[1..].iter().filter_map(move |row| row.get(number));
     let column = |(number, name): (usize, &&str)| {
-        ((*name).to_owned(), values(number).map(|value| (*value).to_owned()).collect())
+        (
+            (*name).to_owned(),
+            values(number).map(|value| (*value).to_owned()).collect(),
+        )
     };
     rows[0].iter().enumerate().map(column).collect()
 }
@@ -151,13 +174,19 @@ pub fn field(name: &str, columns: &[Column], unit_ns: Nanos) -> Result<Field, St
     let inner = || {
         let (name, inner) = name.split_once('/')?;
         let (first, end) = inner.split_once('-')?;
-        Some((number(name)?, Some((first.parse().ok()?, end.parse().ok()?))))
+        Some((
+            number(name)?,
+            Some((first.parse().ok()?, end.parse().ok()?)),
+        ))
     };
     let (number, inner) = whole.or_else(inner).ok_or_else(|| {
         let names: Vec<&str> = columns.iter().map(|column| &*column.0).collect();
         format!("no field `{name}`; there are `{:.500}`", names.join("`, `"))
     })?;
-    Ok(Field { inner, ..Field::new(columns, number, unit_ns) })
+    Ok(Field {
+        inner,
+        ..Field::new(columns, number, unit_ns)
+    })
 }
 
 /// A format from its columns: what the user names counts first, then what the program writes, then names, then values.
@@ -168,7 +197,10 @@ pub fn log(
     by_user: &[NamedField],
 ) -> Result<Log, String> {
     let mut program = Program::of(columns).unwrap_or_default();
-    let places = program.parts.iter().map(|place| place.parse().expect("a field"));
+    let places = program
+        .parts
+        .iter()
+        .map(|place| place.parse().expect("a field"));
     let all: Vec<NamedField> = by_user.iter().cloned().chain(places).collect();
     let meanings = columns.iter().filter_map(|(name, values)| {
         let (part, rank, unit_ns, _) = meaning(name)?;
@@ -181,10 +213,17 @@ pub fn log(
     for part in Part::WORDS.iter().filter_map(|name| Part::named(name)) {
         let stated = || all.iter().filter(|field| field.part == part);
         // Without a name only the unit is stated.
-        let name = stated().map(|field| &field.name).find(|name| !name.is_empty());
-        let best = meanings.iter().filter(|found| found.0 == part).min_by_key(|found| found.1);
+        let name = stated()
+            .map(|field| &field.name)
+            .find(|name| !name.is_empty());
+        let best = meanings
+            .iter()
+            .filter(|found| found.0 == part)
+            .min_by_key(|found| found.1);
         let best = best.map(|(.., name, unit_ns)| (*name, *unit_ns));
-        let Some((name, unit_ns)) = name.map(|name| (name, None)).or(best) else { continue };
+        let Some((name, unit_ns)) = name.map(|name| (name, None)).or(best) else {
+            continue;
+        };
         let mut field = field(name, columns, 0)?;
         field.unit_ns = match stated().find_map(|field| field.unit_ns).or(unit_ns) {
             Some(unit_ns) => unit_ns,
@@ -208,10 +247,25 @@ pub fn log(
             fields[Part::Took as usize].get_or_insert_with(last).unit_ns = unit_ns;
         }
     }
-    let by_name = fields[Part::Time as usize].as_ref().and_then(|time| meaning(&time.name)?.3);
-    let Program { name, system, stamp, .. } = program;
+    let by_name = fields[Part::Time as usize]
+        .as_ref()
+        .and_then(|time| meaning(&time.name)?.3);
+    let Program {
+        name,
+        system,
+        stamp,
+        ..
+    } = program;
     let key = Some(Part::Key);
-    let mut log = Log { name, system, stamp: Stamp::End, resolution_ns: 0, key, syntax, fields };
+    let mut log = Log {
+        name,
+        system,
+        stamp: Stamp::End,
+        resolution_ns: 0,
+        key,
+        syntax,
+        fields,
+    };
     log.stamp = stamp.or(by_name).unwrap_or_else(|| by_order(&log, lines));
     Ok(log)
 }
@@ -230,10 +284,15 @@ pub fn says(part: Part, values: &[String]) -> bool {
 /// The unit [ns] in which half of the requests take longer than some milliseconds and less than some seconds; 0: the values
 /// have units. Web servers write decimals of seconds only.
 fn likely_unit(values: &[String], is_web: bool) -> Nanos {
-    let numbers = values.iter().flat_map(|value| value.split([',', ' '])).map(str::parse);
+    let numbers = values
+        .iter()
+        .flat_map(|value| value.split([',', ' ']))
+        .map(str::parse);
     let mut numbers: Vec<f64> = numbers.filter_map(Result::ok).collect();
     numbers.sort_by(f64::total_cmp);
-    let Some(&median) = numbers.get(numbers.len() / 2) else { return 0 };
+    let Some(&median) = numbers.get(numbers.len() / 2) else {
+        return 0;
+    };
     match median {
         _ if (is_web || median < 1.0) && values.iter().any(|value| value.contains('.')) => SECOND,
         _ if median < 2e3 => MILLISECOND,
@@ -244,12 +303,21 @@ fn likely_unit(values: &[String], is_web: bool) -> Nanos {
 
 /// Lines are written at the end of requests: which time is in order?
 fn by_order(log: &Log, lines: &[&str]) -> Stamp {
-    let entries = lines.iter().filter_map(|line| log.parse(line, 0).ok().flatten());
+    let entries = lines
+        .iter()
+        .filter_map(|line| log.parse(line, 0).ok().flatten());
     let times = entries.map(|entry| {
         let took_ns = entry.took_ns.unwrap_or(0);
-        (entry.stamp_ns, entry.stamp_ns.saturating_add_unsigned(took_ns))
+        (
+            entry.stamp_ns,
+            entry.stamp_ns.saturating_add_unsigned(took_ns),
+        )
     });
     let (stamps, sums): (Vec<i64>, Vec<i64>) = times.unzip();
     let disorder = |times: &[i64]| times.windows(2).filter(|pair| pair[1] < pair[0]).count();
-    if disorder(&sums) < disorder(&stamps) { Stamp::Start } else { Stamp::End }
+    if disorder(&sums) < disorder(&stamps) {
+        Stamp::Start
+    } else {
+        Stamp::End
+    }
 }

@@ -52,7 +52,9 @@ fn end(bytes: &[u8], mut at: usize) -> usize {
 pub fn value(field: &str) -> &str {
     let value = name(field).map_or(field, |name| &field[name.len() + 1..]);
     let inside = |open, close| value.strip_prefix(open)?.strip_suffix(close);
-    inside('"', '"').or_else(|| inside('[', ']')).unwrap_or(value)
+    inside('"', '"')
+        .or_else(|| inside('[', ']'))
+        .unwrap_or(value)
 }
 
 /// The name in `rt="0.1"`.
@@ -92,7 +94,13 @@ fn is_date(column: &str, rest: &str) -> bool {
 
 /// Some numbers of `0/0/0/27/27`.
 pub fn timers(field: &str, first: usize, end: usize) -> &str {
-    let length = |count: usize| field.split('/').take(count).map(|part| part.len() + 1).sum();
+    let length = |count: usize| {
+        field
+            .split('/')
+            .take(count)
+            .map(|part| part.len() + 1)
+            .sum()
+    };
     let (start, end): (usize, usize) = (length(first), length(end));
     field.get(start..end.saturating_sub(1)).unwrap_or("")
 }
@@ -102,5 +110,8 @@ pub fn client<'a>(before: &[&'a str]) -> &'a str {
     let is_address =
         |field: &&str| field.parse::<IpAddr>().is_ok() || field.parse::<SocketAddr>().is_ok();
     let mut words = before.iter().flat_map(|field| field.split(' '));
-    words.find(is_address).or(before.first().copied()).unwrap_or("")
+    words
+        .find(is_address)
+        .or(before.first().copied())
+        .unwrap_or("")
 }

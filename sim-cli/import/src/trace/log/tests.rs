@@ -4,7 +4,9 @@ use super::*;
 use crate::tests::{Sample, samples};
 
 fn parse<'a>(log: &'a Log, line: &'a str) -> Entry<'a> {
-    let found = log.parse(line, 1).unwrap_or_else(|error| panic!("{error}: {line}"));
+    let found = log
+        .parse(line, 1)
+        .unwrap_or_else(|error| panic!("{error}: {line}"));
     found.expect("a request")
 }
 
@@ -36,7 +38,11 @@ fn every_format_shows_the_same_requests() {
         samples().iter().zip(formats)
     {
         let log = Log::recognise(lines, &[]).unwrap_or_else(|error| panic!("{title}: {error}"));
-        assert_eq!((log.name, log.resolution_ns), (name, resolution_ns), "{title}");
+        assert_eq!(
+            (log.name, log.resolution_ns),
+            (name, resolution_ns),
+            "{title}"
+        );
         assert_eq!(lines.lines().count(), REQUESTS.len());
         for (line, (start_ms, took_ms, is_good, server)) in lines.lines().zip(REQUESTS) {
             let entry = parse(&log, line);
@@ -47,15 +53,25 @@ fn every_format_shows_the_same_requests() {
                 took_ms / 2,
                 "{title}: {entry:?}"
             );
-            let before_ns = if log.stamp == Stamp::End { took_ns.cast_signed() } else { 0 };
+            let before_ns = if log.stamp == Stamp::End {
+                took_ns.cast_signed()
+            } else {
+                0
+            };
             let off_ns = entry.stamp_ns - before_ns - (TEN_MS + start_ms) * 1_000_000;
             let slack_ns = (resolution_ns + 2 * MILLISECOND).cast_signed();
             assert!(off_ns.abs() <= slack_ns, "{title}: {off_ns} ns, {entry:?}");
             assert_eq!(entry.is_good(), is_good, "{title}: {entry:?}");
-            let is_server = entry.text(Part::Server).trim_end_matches(":8080").ends_with(server);
+            let is_server = entry
+                .text(Part::Server)
+                .trim_end_matches(":8080")
+                .ends_with(server);
             // A failed request may have been tried elsewhere.
             assert!(!has_server || !is_good || is_server, "{title}: {entry:?}");
-            assert!(entry.text(Part::Key).starts_with(['/', 'h']), "{title}: {entry:?}");
+            assert!(
+                entry.text(Part::Key).starts_with(['/', 'h']),
+                "{title}: {entry:?}"
+            );
         }
     }
 }
@@ -68,7 +84,11 @@ fn said(log: &Log, line: &str) -> String {
         Ok(None) => "no request".to_owned(),
         Ok(Some(entry)) => format!(
             "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} backend={} server={} client={}",
-            if log.stamp == Stamp::End { "end" } else { "start" },
+            if log.stamp == Stamp::End {
+                "end"
+            } else {
+                "start"
+            },
             (entry.stamp_ns - entry.stamp_ns % log.resolution_ns.cast_signed()) / 1_000_000
                 - TEN_MS,
             log.resolution_ns,
@@ -87,13 +107,18 @@ fn lines_say_what_is_stated() {
     let cases: toml::Table = include_str!("tests.toml").parse().expect("TOML");
     for case in cases["log"].as_array().expect("a list") {
         let text = case["text"].as_str().expect("a text");
-        let fields = case.get("fields").and_then(toml::Value::as_str).unwrap_or_default();
+        let fields = case
+            .get("fields")
+            .and_then(toml::Value::as_str)
+            .unwrap_or_default();
         let fields: Result<Vec<_>, _> = fields.split_whitespace().map(str::parse).collect();
         let log = Log::recognise(text, &fields.expect("fields"));
         let says = case["says"].as_array().expect("a list").iter().rev();
         // Of a text that is no log one thing is said.
         for (says, line) in says.zip(text.lines().rev().chain([""])) {
-            let said = log.as_ref().map_or_else(|e| format!("error: {e}"), |log| said(log, line));
+            let said = log
+                .as_ref()
+                .map_or_else(|e| format!("error: {e}"), |log| said(log, line));
             let mut words = says.as_str().expect("a text").split(' ');
             assert!(
                 words.all(|word| said.split(' ').any(|of| of == word)),

@@ -68,7 +68,9 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     #[inline]
     fn record(&mut self, measured: usize, responses: &[Response]) {
         let (ticks, start_ns) = (self.setup.ticks, self.start_ns);
-        let WorkerBuffers { latency, recent, .. } = &mut *self.worker;
+        let WorkerBuffers {
+            latency, recent, ..
+        } = &mut *self.worker;
         let latencies_ns = responses.iter().map(|response| {
             start_ns + Nanos::from(response.moment.offset_ns(&ticks)) - response.request
         });
@@ -108,7 +110,9 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         let chosen = chosen.or_else(|| self.choose_fallback(at_ns));
         match chosen {
             Some(server) => self.record_send(at_ns, server),
-            None => self.counters.end(self.is_measured(at_ns), Outcome::Rejected),
+            None => self
+                .counters
+                .end(self.is_measured(at_ns), Outcome::Rejected),
         }
         chosen
     }
@@ -120,11 +124,20 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         let Arrival { at_ns, demand, .. } = arrival;
         let (node, server) = (self.id, self.choose_once(at_ns)?.0);
         self.count_sent(server);
-        let delay_ns = self.setup.to_server_ns(node, server, &mut self.streams.network);
+        let delay_ns = self
+            .setup
+            .to_server_ns(node, server, &mut self.streams.network);
         let attempt = self.in_flight.next_number();
         Some((
             at_ns + delay_ns,
-            Dispatch { offset_ns: 0, server, node, attempt, request: at_ns, demand },
+            Dispatch {
+                offset_ns: 0,
+                server,
+                node,
+                attempt,
+                request: at_ns,
+                demand,
+            },
         ))
     }
 
@@ -135,7 +148,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         let (latency_ns, is_measured) =
             (at_ns - response.request, self.is_measured(response.request));
         if response.moment.is_ok() {
-            self.counters.end_after(latency_ns, is_measured, Outcome::Ok, self.worker);
+            self.counters
+                .end_after(latency_ns, is_measured, Outcome::Ok, self.worker);
         } else if let Some(kind) = FailureKind::of(response.moment.status()) {
             self.counters.end(is_measured, kind.outcome());
         }
@@ -146,7 +160,14 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     fn update_view(&mut self, response: &Response) {
         let (server, status) = (ServerId(response.server), response.moment.status());
         let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));
-        self.forget_attempt(server, &AttemptResult { at_ns, sent_ns: 0, status: Some(status) });
+        self.forget_attempt(
+            server,
+            &AttemptResult {
+                at_ns,
+                sent_ns: 0,
+                status: Some(status),
+            },
+        );
         if status == Status::Full {
             self.view.mark_full(server);
         }
@@ -154,7 +175,11 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
 
     fn send_all(&mut self, arrivals: &[Arrival], chosen: &[u32]) {
         // Attempts that cross zones must be counted one by one.
-        let delay_ns = self.setup.node_server.constant_ns().filter(|_| self.setup.zones.is_none());
+        let delay_ns = self
+            .setup
+            .node_server
+            .constant_ns()
+            .filter(|_| self.setup.zones.is_none());
         if let (Some(delay_ns), [_]) = (delay_ns, &self.worker.outbox.by_shard[..])
             && !chosen.contains(&NO_SERVER)
         {
@@ -172,8 +197,17 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     /// arrive in the order of sending.
     #[inline(never)]
     fn send_together(&mut self, mut arrivals: &[Arrival], mut chosen: &[u32], delay_ns: Nanos) {
-        let Self { setup, id, in_flight, worker, counters, .. } = self;
-        let Some(wheel) = worker.outbox.by_shard.first_mut() else { return };
+        let Self {
+            setup,
+            id,
+            in_flight,
+            worker,
+            counters,
+            ..
+        } = self;
+        let Some(wheel) = worker.outbox.by_shard.first_mut() else {
+            return;
+        };
         counters.dispatched += arrivals.len() as u64;
         while let Some(first) = arrivals.first() {
             let tick = setup.ticks.tick_of(first.at_ns + delay_ns);

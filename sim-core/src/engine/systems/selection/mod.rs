@@ -4,15 +4,18 @@
 //! request ends with its first response. `request_lifecycle.rs` is the general loop, with retries,
 //! timeouts, hedging and queues at the node.
 
-#![expect(clippy::inline_always, reason = "a call costs 20 instructions: it saves every register")]
+#![expect(
+    clippy::inline_always,
+    reason = "a call costs 20 instructions: it saves every register"
+)]
 
 mod fast_path;
-mod request_lifecycle;
-mod timers; // timers and closed-loop clients
-mod timeouts; // abandoned requests
-mod waiting; // requests that wait at the node
 mod prefill_decode; // disaggregated LLM serving
-pub(in crate::engine) mod single_event; // entry points for the event loop
+mod request_lifecycle;
+pub(in crate::engine) mod single_event;
+mod timeouts; // abandoned requests
+mod timers; // timers and closed-loop clients
+mod waiting; // requests that wait at the node // entry points for the event loop
 
 use super::prelude::*;
 use crate::base::ids::ServerId;
@@ -63,7 +66,10 @@ pub fn selection(
     };
 
     // `completion` has delivered the attempts of this tick, so their space can be reused.
-    for outbox in workers.iter_mut().flat_map(|worker| &mut worker.outbox.by_shard) {
+    for outbox in workers
+        .iter_mut()
+        .flat_map(|worker| &mut worker.outbox.by_shard)
+    {
         outbox.clear(clock.tick);
     }
     for shard in responses {
@@ -71,15 +77,34 @@ pub fn selection(
     }
 
     let end_ns = shared.start_ns + setup.ticks.tick_ns;
-    let nodes = (&mut *wakeups, views, indexes, traffic, in_flight, health, streams, counters);
-    for_each_chunk(&mut workers[..parallelism.node_tasks()], nodes, |first, chunk, worker| {
-        let mut nodes = Nodes::new(chunk);
-        for i in 0..nodes.wakeups.len() {
-            if nodes.wakeups[i].requests_ns < end_ns {
-                step_balancer(&shared, clock.is_boundary, (first + i) as u32, nodes.get(i), worker);
+    let nodes = (
+        &mut *wakeups,
+        views,
+        indexes,
+        traffic,
+        in_flight,
+        health,
+        streams,
+        counters,
+    );
+    for_each_chunk(
+        &mut workers[..parallelism.node_tasks()],
+        nodes,
+        |first, chunk, worker| {
+            let mut nodes = Nodes::new(chunk);
+            for i in 0..nodes.wakeups.len() {
+                if nodes.wakeups[i].requests_ns < end_ns {
+                    step_balancer(
+                        &shared,
+                        clock.is_boundary,
+                        (first + i) as u32,
+                        nodes.get(i),
+                        worker,
+                    );
+                }
             }
-        }
-    });
+        },
+    );
 
     let mut events = 0;
     for worker in &mut *workers {
@@ -90,14 +115,25 @@ pub fn selection(
     }
     parallelism.record_tick(events);
     // A busy tick is usually followed by another one, so the search would be wasted.
-    let next = if events > 0 { clock.tick + 1 } else { next_busy_tick(&setup, wakeups, workers) };
+    let next = if events > 0 {
+        clock.tick + 1
+    } else {
+        next_busy_tick(&setup, wakeups, workers)
+    };
     next_due.requests_at(next);
 }
 
 /// The next tick in which a node wakes up or a message reaches a server.
 fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffers]) -> u64 {
-    let wakeup_ns = wakeups.iter().map(|wakeup| wakeup.requests_ns).fold(Nanos::MAX, Nanos::min);
-    let wakeup = if wakeup_ns < Nanos::MAX { setup.ticks.tick_of(wakeup_ns) } else { NEVER };
+    let wakeup_ns = wakeups
+        .iter()
+        .map(|wakeup| wakeup.requests_ns)
+        .fold(Nanos::MAX, Nanos::min);
+    let wakeup = if wakeup_ns < Nanos::MAX {
+        setup.ticks.tick_of(wakeup_ns)
+    } else {
+        NEVER
+    };
     let outboxes = workers.iter().flat_map(|worker| &worker.outbox.by_shard);
     outboxes.filter_map(Wheel::next_due).fold(wakeup, u64::min)
 }
@@ -219,14 +255,22 @@ fn step_balancer(
     node: Node<'_>,
     worker: &mut WorkerBuffers,
 ) {
-    let Shared { setup, start_ns, responses, .. } = *shared;
+    let Shared {
+        setup,
+        start_ns,
+        responses,
+        ..
+    } = *shared;
     let end_ns = start_ns + setup.ticks.tick_ns;
     let mut sorter = None;
     let due = if let [shard] = responses {
         shard.to_node(id)
     } else {
         let sorter = sorter.insert(std::mem::take(&mut worker.sorter));
-        let inbox = responses.iter().flat_map(|shard| shard.to_node(id)).copied();
+        let inbox = responses
+            .iter()
+            .flat_map(|shard| shard.to_node(id))
+            .copied();
         let offset_ns = |r: &Response| r.moment.offset_ns(&setup.ticks);
         sorter.sort(inbox, setup.ticks.tick_ns, offset_ns, Response::precedes)
     };
@@ -265,19 +309,34 @@ fn step_balancer(
 /// has left work for the control schedule.
 #[inline(always)]
 fn schedule_wakeup(setup: &Setup, now_ns: Nanos, node: Node<'_>) -> bool {
-    let Node { wakeup, in_flight, traffic, health, .. } = node;
-    wakeup.requests_ns =
-        in_flight.timers.next_ns().min(traffic.next_ns()).min(traffic.next_client_ns());
+    let Node {
+        wakeup,
+        in_flight,
+        traffic,
+        health,
+        ..
+    } = node;
+    wakeup.requests_ns = in_flight
+        .timers
+        .next_ns()
+        .min(traffic.next_ns())
+        .min(traffic.next_client_ns());
     if !in_flight.waiting.requests.is_empty() {
         // Waiting requests are tried again on every boundary.
         let boundary_ns = setup.ticks.round_up(now_ns + 1);
-        wakeup.requests_ns = wakeup.requests_ns.min(boundary_ns).min(in_flight.waiting.next_ns());
+        wakeup.requests_ns = wakeup
+            .requests_ns
+            .min(boundary_ns)
+            .min(in_flight.waiting.next_ns());
     }
     if health.has_news() {
         wakeup.health_quantum = 0;
         return true;
     }
-    in_flight.sessions.as_ref().is_some_and(|sessions| !sessions.answered.is_empty())
+    in_flight
+        .sessions
+        .as_ref()
+        .is_some_and(|sessions| !sessions.answered.is_empty())
 }
 
 /// Loads the view entries that the responses will update. The reads are independent, so their
@@ -338,12 +397,22 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     /// Returns the server to which its connection or session is bound.
     #[inline(never)]
     fn bind_client(&mut self, request: &mut ClientRequest) -> Option<ServerId> {
-        let ClientRequest { arrived_ns, demand, key, session, .. } = *request;
+        let ClientRequest {
+            arrived_ns,
+            demand,
+            key,
+            session,
+            ..
+        } = *request;
         let number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.health.connections.as_mut();
         request.connection = connections.map_or(0, |all| all.draw(self.setup, number, arrived_ns));
         request.demand = self.setup.demand_of(demand, key, session, request.client);
-        request.key = if self.setup.hashes_sessions { session.id() } else { key };
+        request.key = if self.setup.hashes_sessions {
+            session.id()
+        } else {
+            key
+        };
         let connected = self.health.connected(request.connection, arrived_ns);
         connected.or_else(|| self.sticky_server(arrived_ns, session, None))
     }
@@ -371,7 +440,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             .within_pool()
             .with_slow_starts(self.health.slow_starts(at_ns));
         if self.setup.needs.prompts {
-            self.policy.ask(self.setup.prompt(request.demand, request.key));
+            self.policy
+                .ask(self.setup.prompt(request.demand, request.key));
         }
         if candidates.choosable() == 0 {
             return None;
@@ -416,9 +486,14 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     /// Sends a message of any kind to a server.
     #[inline(always)]
     fn post(&mut self, at_ns: Nanos, server: ServerId, number: u32, message: Message) {
-        let delay_ns = self.setup.to_server_ns(self.id, server.0, &mut self.streams.network);
+        let delay_ns = self
+            .setup
+            .to_server_ns(self.id, server.0, &mut self.streams.network);
         let (tick, offset_ns) = self.setup.ticks.split(at_ns + delay_ns);
-        self.worker.outbox.push(tick, Dispatch::new(offset_ns, self.id, server.0, number, message));
+        self.worker.outbox.push(
+            tick,
+            Dispatch::new(offset_ns, self.id, server.0, number, message),
+        );
     }
 
     fn forget_attempt(&mut self, server: ServerId, response: &AttemptResult) {

@@ -53,13 +53,24 @@ impl BalancerStep<'_, dyn Policy> {
         let (start_ns, ticks) = (self.start_ns, self.setup.ticks);
         let end_ns = start_ns + ticks.tick_ns;
         let at_offset = |offset_ns: u32| start_ns + Nanos::from(offset_ns);
-        let notes = self.responses.iter().flat_map(|shard| shard.notes_to(self.id));
+        let notes = self
+            .responses
+            .iter()
+            .flat_map(|shard| shard.notes_to(self.id));
         let mut notes: Vec<&SignalMessage> = notes.collect();
         notes.sort_unstable_by_key(|note| note.order());
-        let mut notes = notes.into_iter().map(|note| (at_offset(note.offset_ns), note)).peekable();
-        let due = due.iter().map(|r| (at_offset(r.moment.offset_ns(&ticks)), r));
+        let mut notes = notes
+            .into_iter()
+            .map(|note| (at_offset(note.offset_ns), note))
+            .peekable();
+        let due = due
+            .iter()
+            .map(|r| (at_offset(r.moment.offset_ns(&ticks)), r));
         let mut due = due.peekable();
-        let mut arrivals = arrivals.iter().map(|arrival| (arrival.at_ns, arrival)).peekable();
+        let mut arrivals = arrivals
+            .iter()
+            .map(|arrival| (arrival.at_ns, arrival))
+            .peekable();
         if is_boundary {
             self.serve_waiting(start_ns);
         }
@@ -93,11 +104,18 @@ impl BalancerStep<'_, dyn Policy> {
 
     #[inline]
     pub(super) fn on_response(&mut self, at_ns: Nanos, response: &Response) {
-        let Response { server, attempt: number, request, moment, .. } = *response;
+        let Response {
+            server,
+            attempt: number,
+            request,
+            moment,
+            ..
+        } = *response;
         let status = moment.status();
         if response.answers_check() {
             if !self.links.cut_to_node(server, self.id) {
-                self.health.check_answered(ServerId(server), number, at_ns, status);
+                self.health
+                    .check_answered(ServerId(server), number, at_ns, status);
             }
             return;
         }
@@ -114,7 +132,13 @@ impl BalancerStep<'_, dyn Policy> {
             self.counters.answers_cut += 1;
             return;
         }
-        self.health.response(attempt.sent_ns, attempt.server, at_ns, Some(status), self.view);
+        self.health.response(
+            attempt.sent_ns,
+            attempt.server,
+            at_ns,
+            Some(status),
+            self.view,
+        );
         self.end_attempt(at_ns, slot, &attempt, Some(status));
         if self.setup.has_affinity {
             self.record_response(at_ns, slot, &attempt, response);
@@ -132,7 +156,10 @@ impl BalancerStep<'_, dyn Policy> {
 
     /// The service time of a successful response that arrives in the current tick.
     fn service_time(&self, response: &Response) -> ServiceTime {
-        let recorded = self.responses.iter().find_map(|shard| shard.service_time(response));
+        let recorded = self
+            .responses
+            .iter()
+            .find_map(|shard| shard.service_time(response));
         recorded.unwrap_or_default()
     }
 
@@ -140,12 +167,20 @@ impl BalancerStep<'_, dyn Policy> {
     #[cold]
     fn record_response(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, response: &Response) {
         let status = response.moment.status();
-        let ClientRequest { arrived_ns, demand, session, .. } =
-            self.in_flight.attempts.history(slot).request;
+        let ClientRequest {
+            arrived_ns,
+            demand,
+            session,
+            ..
+        } = self.in_flight.attempts.history(slot).request;
         if let (Some(sessions), Status::Ok | Status::Failed) =
             (&mut self.in_flight.sessions, status)
         {
-            sessions.answered.push(Visit { at_ns, session, server: attempt.server });
+            sessions.answered.push(Visit {
+                at_ns,
+                session,
+                server: attempt.server,
+            });
         }
         let is_decoding =
             self.setup.workload.tokens.is_some() && attempt.server.0 >= self.setup.prefill_servers;
@@ -157,13 +192,25 @@ impl BalancerStep<'_, dyn Policy> {
 
     #[cold]
     fn record_placement(&mut self, at_ns: Nanos, slot: u32, sent: &Attempt, begins: bool) {
-        let ClientRequest { demand, key, session, .. } =
-            self.in_flight.attempts.history(slot).request;
+        let ClientRequest {
+            demand,
+            key,
+            session,
+            ..
+        } = self.in_flight.attempts.history(slot).request;
         if self.setup.needs.prompts {
-            self.policy.on_prompt(sent.server, self.setup.prompt(demand, key), begins);
+            self.policy
+                .on_prompt(sent.server, self.setup.prompt(demand, key), begins);
         }
         if let (Some(sessions), true) = (&mut self.in_flight.sessions, begins && !sent.is_hedge) {
-            sessions.send(self.setup, &Visit { at_ns, session, server: sent.server });
+            sessions.send(
+                self.setup,
+                &Visit {
+                    at_ns,
+                    session,
+                    server: sent.server,
+                },
+            );
         }
     }
 
@@ -175,7 +222,13 @@ impl BalancerStep<'_, dyn Policy> {
             self.counters.queued_ns += u128::from(first_ns - arrived_ns);
         }
         self.counters.efforts.hedges_won += u64::from(answered.is_hedge);
-        let cancels = self.setup.workload.attempts.hedge.as_ref().is_some_and(|hedge| hedge.cancel);
+        let cancels = self
+            .setup
+            .workload
+            .attempts
+            .hedge
+            .as_ref()
+            .is_some_and(|hedge| hedge.cancel);
         while let Some(loser) = self.in_flight.attempts.newest_awaited(slot) {
             self.health.abandon(loser.server, loser.sent_ns);
             self.end_attempt(at_ns, slot, &loser, None);
@@ -188,13 +241,28 @@ impl BalancerStep<'_, dyn Policy> {
     /// Acts on an expired timer. Timers are never canceled, so its request may have ended or moved
     /// on.
     pub(super) fn on_timer(&mut self, timer: &Timer) {
-        let Timer { at_ns, kind, number, slot } = *timer;
+        let Timer {
+            at_ns,
+            kind,
+            number,
+            slot,
+        } = *timer;
         match kind {
             TimerKind::Deadline | TimerKind::Retry if !self.in_flight.is_named(slot, number) => {}
             TimerKind::Deadline => {
-                self.time_out(at_ns, slot, self.setup.workload.attempts.blames_late_servers());
+                self.time_out(
+                    at_ns,
+                    slot,
+                    self.setup.workload.attempts.blames_late_servers(),
+                );
             }
-            TimerKind::HangUp => self.hang_up(at_ns, Session { number: slot, earlier: number }),
+            TimerKind::HangUp => self.hang_up(
+                at_ns,
+                Session {
+                    number: slot,
+                    earlier: number,
+                },
+            ),
             TimerKind::Retry => {
                 self.hold(slot, false);
                 self.retry(at_ns, slot);
@@ -203,18 +271,25 @@ impl BalancerStep<'_, dyn Policy> {
                 let awaited = self.in_flight.attempts.awaited(slot, number);
                 let is_connected =
                     |sent: &Attempt| !self.setup.is_connecting(sent.server, sent.sent_ns);
-                let Some(attempt) = awaited.filter(is_connected) else { return };
+                let Some(attempt) = awaited.filter(is_connected) else {
+                    return;
+                };
                 self.give_up(at_ns, slot, &attempt, Some(Status::TimedOut), true);
                 self.counters.efforts.attempts_timed_out += 1;
                 self.attempt_failed(at_ns, slot, &attempt, FailureKind::TimedOut);
                 self.serve_waiting(at_ns);
             }
             TimerKind::Hedge => {
-                let InFlight { attempts, hedging, .. } = &mut *self.in_flight;
+                let InFlight {
+                    attempts, hedging, ..
+                } = &mut *self.in_flight;
                 if !attempts.is_newest(slot, number) || !attempts.is_awaiting(slot) {
                     return;
                 }
-                if !hedging.as_mut().is_some_and(|hedging| hedging.budget.spend()) {
+                if !hedging
+                    .as_mut()
+                    .is_some_and(|hedging| hedging.budget.spend())
+                {
                     self.counters.efforts.hedges_denied += 1;
                 } else if let Some(server) = self.choose_untried(at_ns, slot) {
                     self.counters.efforts.hedges += 1;
@@ -235,7 +310,12 @@ impl BalancerStep<'_, dyn Policy> {
         attempt: &Attempt,
         status: Option<Status>,
     ) {
-        let Attempt { number, server, sent_ns, .. } = *attempt;
+        let Attempt {
+            number,
+            server,
+            sent_ns,
+            ..
+        } = *attempt;
         if self.setup.has_affinity {
             self.record_placement(at_ns, slot, attempt, false);
         }
@@ -245,8 +325,19 @@ impl BalancerStep<'_, dyn Policy> {
         {
             hedging.delay.measure(at_ns, at_ns - sent_ns);
         }
-        let sent_ns = if self.setup.needs.timed_answers { sent_ns } else { 0 };
-        self.forget_attempt(server, &AttemptResult { at_ns, sent_ns, status });
+        let sent_ns = if self.setup.needs.timed_answers {
+            sent_ns
+        } else {
+            0
+        };
+        self.forget_attempt(
+            server,
+            &AttemptResult {
+                at_ns,
+                sent_ns,
+                status,
+            },
+        );
     }
 
     pub(super) fn cancel(&mut self, at_ns: Nanos, attempt: &Attempt, is_wanted: bool) {
@@ -271,20 +362,38 @@ impl BalancerStep<'_, dyn Policy> {
         outcome: Outcome,
         answered: Option<&Attempt>,
     ) {
-        let ClientRequest { arrived_ns, demand, key, client, .. } = *request;
+        let ClientRequest {
+            arrived_ns,
+            demand,
+            key,
+            client,
+            ..
+        } = *request;
         if let Some(log) = &mut self.worker.log {
             let sent = answered.map(|attempt| (attempt.sent_ns, attempt.server.0));
             let (end_ns, node) = (at_ns, self.id);
-            log.push(LoggedRequest { end_ns, node, arrived_ns, sent, outcome, key });
+            log.push(LoggedRequest {
+                end_ns,
+                node,
+                arrived_ns,
+                sent,
+                outcome,
+                key,
+            });
         }
         if self.setup.callers.is_some() {
             self.worker.ended.push((at_ns, request.session, outcome));
         }
         let is_measured = self.is_measured(arrived_ns);
-        self.counters.end_after(at_ns - arrived_ns, is_measured, outcome, self.worker);
-        self.worker.kinds.record(self.setup, (demand, client), arrived_ns..at_ns, outcome);
+        self.counters
+            .end_after(at_ns - arrived_ns, is_measured, outcome, self.worker);
+        self.worker
+            .kinds
+            .record(self.setup, (demand, client), arrived_ns..at_ns, outcome);
         if outcome == Outcome::TimedOut && is_measured && self.setup.parts.counts_tokens() {
-            self.worker.tokens.wait(self.setup, demand, at_ns - arrived_ns);
+            self.worker
+                .tokens
+                .wait(self.setup, demand, at_ns - arrived_ns);
         }
         if let (Some(clients), Some(client)) = (&mut self.traffic.clients, client) {
             clients.think(client, at_ns);
@@ -298,7 +407,11 @@ impl BalancerStep<'_, dyn Policy> {
         if self.in_flight.attempts.is_awaiting(slot) {
             return;
         }
-        let start_ns = if is_retried { self.plan_retry(at_ns, slot) } else { None };
+        let start_ns = if is_retried {
+            self.plan_retry(at_ns, slot)
+        } else {
+            None
+        };
         let Some(start_ns) = start_ns else {
             return self.end_request(at_ns, slot, kind.outcome());
         };
@@ -307,7 +420,12 @@ impl BalancerStep<'_, dyn Policy> {
             return self.retry(at_ns, slot);
         }
         let number = self.in_flight.name(slot);
-        let timer = Timer { at_ns: start_ns, kind: TimerKind::Retry, number, slot };
+        let timer = Timer {
+            at_ns: start_ns,
+            kind: TimerKind::Retry,
+            number,
+            slot,
+        };
         self.in_flight.timers.set(timer);
         self.hold(slot, true);
     }
@@ -317,7 +435,8 @@ impl BalancerStep<'_, dyn Policy> {
     pub(super) fn hold(&mut self, slot: u32, begins: bool) {
         if self.setup.workload.attempts.retries.avoid == Avoid::Others {
             let server = self.in_flight.attempts.history(slot).last_server;
-            self.policy.on_report(server, &self.view.hold(server, begins));
+            self.policy
+                .on_report(server, &self.view.hold(server, begins));
         }
     }
 
@@ -336,12 +455,14 @@ impl BalancerStep<'_, dyn Policy> {
         if wait_ns > 0 && start_ns >= self.in_flight.deadline_ns(slot) {
             return None;
         }
-        let has_room = rules.concurrency.is_none_or(|RetryConcurrency { share_ppm, min }| {
-            let requests = (self.in_flight.len + self.in_flight.waiting.requests.len()) as u64;
-            let share = u64::from(share_ppm) * requests / 1_000_000;
-            let others = self.in_flight.retrying - u32::from(retries > 0);
-            u64::from(others) < share.max(min.into())
-        });
+        let has_room = rules
+            .concurrency
+            .is_none_or(|RetryConcurrency { share_ppm, min }| {
+                let requests = (self.in_flight.len + self.in_flight.waiting.requests.len()) as u64;
+                let share = u64::from(share_ppm) * requests / 1_000_000;
+                let others = self.in_flight.retrying - u32::from(retries > 0);
+                u64::from(others) < share.max(min.into())
+            });
         let is_allowed = has_room && self.in_flight.budget.spend();
         self.counters.retries_denied += u64::from(!is_allowed);
         is_allowed.then_some(start_ns)
@@ -354,9 +475,11 @@ impl BalancerStep<'_, dyn Policy> {
         let connected = self.health.connected(request.connection, at_ns);
         let server = connected.or_else(|| match self.setup.workload.attempts.retries.avoid {
             Avoid::Nobody => self.choose(at_ns, &request, None),
-            Avoid::Last => {
-                self.choose(at_ns, &request, Some(last).filter(|_| self.setup.servers > 1))
-            }
+            Avoid::Last => self.choose(
+                at_ns,
+                &request,
+                Some(last).filter(|_| self.setup.servers > 1),
+            ),
             Avoid::Tried => self.choose_untried(at_ns, slot),
             Avoid::Others => Some(last),
             Avoid::Redraw(draws) => self.redraw(at_ns, slot, draws),
@@ -375,7 +498,12 @@ impl BalancerStep<'_, dyn Policy> {
         let request = self.in_flight.attempts.history(slot).request;
         let mut server = self.choose(at_ns, &request, None)?;
         for _ in 0..draws {
-            if !self.in_flight.attempts.tried(slot).any(|tried| tried == server) {
+            if !self
+                .in_flight
+                .attempts
+                .tried(slot)
+                .any(|tried| tried == server)
+            {
                 break;
             }
             server = self.choose(at_ns, &request, None)?;
@@ -407,30 +535,52 @@ impl BalancerStep<'_, dyn Policy> {
         server: ServerId,
         is_hedge: bool,
     ) {
-        let Self { setup, in_flight, .. } = self;
+        let Self {
+            setup, in_flight, ..
+        } = self;
         let number = in_flight.next_number();
         let earlier = in_flight.attempts.history(slot).count as usize;
-        let attempt = Attempt { number, server, sent_ns: at_ns, is_hedge };
+        let attempt = Attempt {
+            number,
+            server,
+            sent_ns: at_ns,
+            is_hedge,
+        };
         in_flight.attempts.add(slot, attempt);
         let mut set = |kind, after_ns| {
             let at_ns = at_ns.saturating_add(after_ns);
             if at_ns < setup.over_ns() {
-                in_flight.timers.set(Timer { at_ns, kind, number, slot });
+                in_flight.timers.set(Timer {
+                    at_ns,
+                    kind,
+                    number,
+                    slot,
+                });
             }
         };
         if let Some(timeout_ns) = setup.workload.attempts.retries.attempt_timeout_ns {
             set(TimerKind::GiveUp, timeout_ns);
         }
-        let (hedge, history) = (&setup.workload.attempts.hedge, in_flight.attempts.history(slot));
+        let (hedge, history) = (
+            &setup.workload.attempts.hedge,
+            in_flight.attempts.history(slot),
+        );
         if let (Some(hedge), Some(hedging)) = (hedge, &mut in_flight.hedging)
             && history.hedges < hedge.max
             && let Some(delay_ns) = hedging.delay.delay_ns(at_ns)
         {
             set(TimerKind::Hedge, delay_ns);
         }
-        let ClientRequest { demand, connection, client, .. } = history.request;
+        let ClientRequest {
+            demand,
+            connection,
+            client,
+            ..
+        } = history.request;
         let connection = (!is_hedge).then_some(connection);
-        let opens = self.health.connect(setup, connection, server, at_ns, self.counters);
+        let opens = self
+            .health
+            .connect(setup, connection, server, at_ns, self.counters);
         let demand = setup.sent_demand((demand, client), earlier, server, opens);
         if setup.has_affinity {
             self.record_placement(at_ns, slot, &attempt, true);
@@ -442,12 +592,27 @@ impl BalancerStep<'_, dyn Policy> {
 
     #[inline]
     pub(super) fn on_arrival(&mut self, arrival: &Arrival, client: Option<u32>) {
-        let Arrival { at_ns, demand, key, session } = *arrival;
+        let Arrival {
+            at_ns,
+            demand,
+            key,
+            session,
+        } = *arrival;
         let connection = 0;
-        let mut request =
-            ClientRequest { arrived_ns: at_ns, demand, key, session, client, connection };
+        let mut request = ClientRequest {
+            arrived_ns: at_ns,
+            demand,
+            key,
+            session,
+            client,
+            connection,
+        };
         let is_known = self.setup.knows_clients;
-        let mut server = if is_known { self.bind_client(&mut request) } else { None };
+        let mut server = if is_known {
+            self.bind_client(&mut request)
+        } else {
+            None
+        };
         self.in_flight.budget.earn();
         if let Some(hedging) = &mut self.in_flight.hedging {
             hedging.budget.earn();
@@ -461,7 +626,11 @@ impl BalancerStep<'_, dyn Policy> {
         if let Some(server) = server {
             return self.start_request(at_ns, &request, server);
         }
-        if self.in_flight.waiting.push(request, self.view.healthy() > 0) {
+        if self
+            .in_flight
+            .waiting
+            .push(request, self.view.healthy() > 0)
+        {
             self.health.track.detection.queued += 1;
         } else {
             self.end(at_ns, &request, Outcome::Rejected, None);
@@ -479,7 +648,11 @@ impl BalancerStep<'_, dyn Policy> {
         let Some(server) = self.select(at_ns, request, None) else {
             return self.choose_fallback(at_ns);
         };
-        let warming = self.health.warming.as_mut().filter(|_| !self.setup.policy.scales_weights());
+        let warming = self
+            .health
+            .warming
+            .as_mut()
+            .filter(|_| !self.setup.policy.scales_weights());
         let accepts = warming.is_none_or(|warming| warming.stands(server, at_ns));
         if accepts {
             Some(server)
@@ -503,7 +676,8 @@ impl BalancerStep<'_, dyn Policy> {
         let mut asked = std::mem::take(&mut self.worker.asked);
         let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
         let candidates = candidates.with_key(request.key).within_pool();
-        self.policy.probes(&candidates, &mut self.streams.policy, &mut asked);
+        self.policy
+            .probes(&candidates, &mut self.streams.policy, &mut asked);
         for server in asked.drain(..) {
             self.post(at_ns, server, self.counters.probes as u32, Message::Probe);
             self.counters.probes += 1;

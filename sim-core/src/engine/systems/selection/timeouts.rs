@@ -31,13 +31,22 @@ impl BalancerStep<'_, dyn Policy> {
         status: Option<Status>,
         is_blamed: bool,
     ) {
-        self.health.give_up(attempt.server, [attempt.sent_ns, at_ns], is_blamed, self.view);
+        self.health.give_up(
+            attempt.server,
+            [attempt.sent_ns, at_ns],
+            is_blamed,
+            self.view,
+        );
         if let Some(connections) = &mut self.health.connections {
             let connection = self.in_flight.attempts.history(slot).request.connection;
             connections.give_up(connection, attempt.sent_ns);
         }
         self.end_attempt(at_ns, slot, attempt, status);
-        self.cancel(at_ns, attempt, self.setup.workload.attempts.cancel_on_timeout);
+        self.cancel(
+            at_ns,
+            attempt,
+            self.setup.workload.attempts.cancel_on_timeout,
+        );
     }
 
     /// Cancels the request of a server in the calling tier, unless it has already ended.

@@ -10,13 +10,20 @@ impl BalancerStep<'_, dyn Policy> {
     /// sends [ns].
     #[inline]
     pub(super) fn next_timer_ns(&self) -> Nanos {
-        let InFlight { timers, waiting, .. } = &*self.in_flight;
-        timers.next_ns().min(waiting.next_ns()).min(self.traffic.next_client_ns())
+        let InFlight {
+            timers, waiting, ..
+        } = &*self.in_flight;
+        timers
+            .next_ns()
+            .min(waiting.next_ns())
+            .min(self.traffic.next_client_ns())
     }
 
     /// Processes the event that [`Self::next_timer_ns`] announced.
     pub(super) fn on_next_timer(&mut self, at_ns: Nanos) {
-        let InFlight { timers, waiting, .. } = &mut *self.in_flight;
+        let InFlight {
+            timers, waiting, ..
+        } = &mut *self.in_flight;
         if at_ns == timers.next_ns()
             && let Some(timer) = timers.take()
         {
@@ -31,8 +38,12 @@ impl BalancerStep<'_, dyn Policy> {
     }
 
     fn on_client_ready(&mut self) {
-        let Some(clients) = &mut self.traffic.clients else { return };
-        let Some((arrived_ns, client)) = clients.take() else { return };
+        let Some(clients) = &mut self.traffic.clients else {
+            return;
+        };
+        let Some((arrived_ns, client)) = clients.take() else {
+            return;
+        };
         let arrival = clients.ask(client, arrived_ns);
         self.counters.arrive(self.setup, arrived_ns);
         self.on_arrival(&arrival, Some(client));

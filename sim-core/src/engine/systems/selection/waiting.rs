@@ -22,7 +22,12 @@ impl BalancerStep<'_, dyn Policy> {
     #[inline]
     pub(super) fn enforce_limits(&mut self, request: &ClientRequest) -> bool {
         let open_requests = self.in_flight.len + self.in_flight.waiting.requests.len();
-        if self.setup.health.most_under_way().is_some_and(|max| open_requests >= max) {
+        if self
+            .setup
+            .health
+            .most_under_way()
+            .is_some_and(|max| open_requests >= max)
+        {
             self.counters.over_limit += 1;
             self.end(request.arrived_ns, request, Outcome::Rejected, None);
         } else if self.setup.health.has_no_connection(open_requests) {
