@@ -203,7 +203,7 @@ impl Configuration {
                 told: &|share| {
                     progress
                         .done_ns
-                        .store((share * STEPS as f64) as u64, Relaxed)
+                        .store((share * STEPS as f64) as u64, Relaxed);
                 },
             };
             let proved = while_running(&progress, false, || lbsim_prove::run(&proof));

@@ -204,7 +204,7 @@ fn the_three_sentences_are_true() {
         room.write(
             name,
             &room.lbsim("import access.log haproxy.cfg --slots 4").1,
-        )
+        );
     };
     import("old.toml");
     let mut lines: Vec<String> = room

@@ -140,9 +140,9 @@ fn fleet(
     for (number, route) in routes.enumerate() {
         let is_other = |other: &Directive| directives.iter().all(|own| own.text != other.text);
         if number == 0 {
-            directives.extend(route)
+            directives.extend(route);
         } else {
-            beside.extend(route.filter(is_other))
+            beside.extend(route.filter(is_other));
         }
     }
     let service = cluster

@@ -480,7 +480,7 @@ fn read_autoscaler(
         directives.push(Directive {
             line: node.line(),
             text,
-        })
+        });
     };
     let cores = |key: &str| {
         let text = container?.text_of(key);
