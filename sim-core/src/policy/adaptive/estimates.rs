@@ -34,8 +34,9 @@ const LATENESS_HALF_LIFE: f32 = 5.0;
 /// Weight of one response in the failure rate of a server. After two failures in a row an idle
 /// server counts as full.
 const FAILURE_WEIGHT: f32 = 0.2;
-/// Weight of one response in the failure rate of the fleet.
-const FLEET_FAILURE_WEIGHT: f32 = 1.0 / 128.0;
+/// A server with a higher failure rate never counts as faster than the typical one, because errors
+/// are often quick. One failure stays below this rate, and two in a row exceed it.
+const FAILING_RATE: f32 = 0.3;
 /// A failure rate falls from 1 to 0 in this many rounds of one request per server. Counting rounds
 /// instead of time keeps the share of trial requests the same for any number of nodes.
 const FAILURE_MEMORY: f64 = 250.0;
@@ -134,7 +135,8 @@ impl ServerEstimate {
         self.reported_ns += weight * (service_ns - self.reported_ns);
     }
 
-    /// The estimated service time; `None` before the first heartbeat or response.
+    /// The estimated service time. `None` before the first heartbeat or response, and while the
+    /// server is failing and looks fast.
     pub fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
         let service_ns = greater(self.reported_ns, MEASURED_SHARE * self.measured_ns);
         let lowest_ns = if fleet.knows_service() {
@@ -142,7 +144,8 @@ impl ServerEstimate {
         } else {
             1.0
         };
-        (service_ns > 0.0).then(|| greater(service_ns, lowest_ns))
+        let fails_fast = self.failure_rate(fleet) > FAILING_RATE && service_ns < fleet.service_ns;
+        (service_ns > 0.0 && !fails_fast).then(|| greater(service_ns, lowest_ns))
     }
 
     /// `in_flight` includes the new request.
@@ -183,11 +186,10 @@ impl ServerEstimate {
         lateness / (1.0 + age / LATENESS_HALF_LIFE)
     }
 
-    fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
-        greater(
-            (self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32,
-            0.0,
-        )
+    /// The fraction of recent attempts that failed, from 0 to 1.
+    pub fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
+        let rate = (self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32;
+        lesser(greater(rate, 0.0), MAX_FAILURE_RATE)
     }
 
     pub fn add_outcome(&mut self, failed: bool, fleet: &FleetEstimate) {
@@ -199,10 +201,7 @@ impl ServerEstimate {
     /// By how much the failure rate exceeds the fleet's. Errors that all servers share are no
     /// reason to avoid one of them.
     pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
-        lesser(
-            greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0),
-            MAX_FAILURE_RATE,
-        )
+        greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0)
     }
 }
 
@@ -217,9 +216,11 @@ pub struct FleetEstimate {
     local: f32,
     /// The share of the load that other nodes cause: 0 with a single node.
     pub remote_share: f32,
-    /// Slots divided by slowness.
+    /// Slots divided by slowness, times the success rate.
     throughput: f32,
     samples: f32,
+    /// Averaged over drawn servers, not over requests. Otherwise traffic to failing servers would
+    /// raise it until they looked normal and attracted even more.
     failure_rate: f32,
     /// Requests that the node has sent, divided by the number of servers that it selects from.
     pub rounds: f64,
@@ -246,11 +247,18 @@ impl FleetEstimate {
         self.service_samples > 0.0
     }
 
-    pub fn add_server(&mut self, load: Load, service_ns: Option<f32>, throughput: f32) {
+    pub fn add_server(
+        &mut self,
+        load: Load,
+        service_ns: Option<f32>,
+        throughput: f32,
+        failure_rate: f32,
+    ) {
         self.samples = lesser(self.samples + 1.0, FLEET_SAMPLES);
         let weight = 1.0 / self.samples;
         self.remote += weight * lesser(load.remote - self.remote, MAX_LOAD_STEP);
         self.local += weight * lesser(load.local - self.local, MAX_LOAD_STEP);
+        self.failure_rate += weight * (failure_rate - self.failure_rate);
         // An idle fleet has no remote share.
         self.remote_share = self.remote / (self.remote + self.local + 1e-3);
         match service_ns {
@@ -269,10 +277,6 @@ impl FleetEstimate {
             None => {}
         }
         self.throughput += weight * (throughput - self.throughput);
-    }
-
-    pub fn add_outcome(&mut self, failed: bool) {
-        self.failure_rate += FLEET_FAILURE_WEIGHT * (f32::from(failed) - self.failure_rate);
     }
 
     /// The chance to accept a draw of a server with this throughput.

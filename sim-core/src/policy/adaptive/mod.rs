@@ -160,12 +160,13 @@ impl Adaptive {
         } else {
             1.0
         };
-        let failure_rate = estimate.excess_failure_rate(fleet);
         if source == Source::Drawn {
-            let throughput = load.slots / slowness;
-            fleet.add_server(load, known_service_ns, throughput);
-            estimate.weight = fleet.weight(throughput * (1.0 - failure_rate));
+            let failure_rate = estimate.failure_rate(fleet);
+            let throughput = load.slots / slowness * (1.0 - failure_rate);
+            fleet.add_server(load, known_service_ns, throughput, failure_rate);
+            estimate.weight = fleet.weight(throughput);
         }
+        let failure_rate = estimate.excess_failure_rate(fleet);
 
         let sent_ns = Nanos::from(state.sent_quantum) * self.quantum_ns;
         let age_ns = if config.age_reports {
@@ -251,23 +252,23 @@ impl Policy for Adaptive {
     }
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
-        // An abandoned attempt says nothing about the server: another may just have been faster.
-        let Some(status) = response.status else {
-            return;
-        };
         let estimate = &mut self.servers[server.index()];
-        if self.config.count_failures {
-            estimate.add_outcome(status != Status::Ok, &self.fleet);
-            self.fleet.add_outcome(status != Status::Ok);
-        }
-        if status != Status::Ok || !self.routes_requests {
+        let took_ns = estimate.response_time_ns(response.at_ns, self.round_trip_ns);
+        let is_quick = took_ns <= QUICK_RESPONSE * self.fleet.service_ns;
+        // An attempt that is abandoned early says nothing: a hedge may just have been faster. One
+        // that is abandoned late is a failure, and the only sign of a server that hangs.
+        if response.status.is_none() && is_quick {
             return;
         }
-        let took_ns = estimate.response_time_ns(response.at_ns, self.round_trip_ns);
+        if self.config.count_failures {
+            estimate.add_outcome(!response.is_ok(), &self.fleet);
+        }
+        if !response.is_ok() || !self.routes_requests {
+            return;
+        }
         if self.config.response_times {
             estimate.add_response_time(took_ns, response.at_ns, &self.fleet);
         }
-        let is_quick = took_ns <= QUICK_RESPONSE * self.fleet.service_ns;
         if is_quick && self.config.reuse_responders {
             if self.responders.len() == RESPONDERS_KEPT {
                 self.responders.pop_front();

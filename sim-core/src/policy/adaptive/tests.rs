@@ -381,7 +381,51 @@ fn two_failures_fill_a_server_unless_all_servers_fail() {
         assert_eq!(node.score(0).is_full, is_full);
     }
     (0..1_000).for_each(|request| node.request(request % SERVERS, MILLISECOND, Status::Failed));
+    node.shares();
     assert!(!node.score(0).is_full);
+}
+
+#[test]
+fn healthy_servers_get_the_traffic_when_most_servers_fail_fast() {
+    const HEALTHY: u32 = 2;
+    let mut node = Node::with_load(0);
+    let mut failed = 0;
+    for _ in 0..5_000 {
+        let latency_ms = |server| if server < HEALTHY { 10.0 } else { 0.01 };
+        (0..SERVERS).for_each(|server| node.report(server, 0, latency_ms(server)));
+        match node.choose().expect("a server") {
+            server if server < HEALTHY => node.request(server, SERVICE_NS, Status::Ok),
+            server => {
+                failed += 1;
+                node.request(server, MILLISECOND, Status::Failed);
+            }
+        }
+    }
+    assert!(failed < 500, "{failed}; round robin: 4,000");
+}
+
+#[test]
+fn a_server_looks_no_faster_than_typical_after_two_failures_in_a_row() {
+    let mut node = Node::with_load(0);
+    node.settle(0, 5.0);
+    for is_believed in [true, false] {
+        node.request(0, MILLISECOND, Status::Failed);
+        let service_ns = node.policy.servers[0].service_ns(&node.policy.fleet);
+        assert_eq!(service_ns.is_some(), is_believed);
+    }
+}
+
+#[test]
+fn an_abandoned_attempt_is_a_failure_once_it_is_no_longer_quick() {
+    for (waited_ms, is_full) in [(24, false), (26, true)] {
+        let mut node = Node::with_load(0);
+        for _ in 0..2 {
+            node.send(0);
+            node.now_ns += waited_ms * MILLISECOND;
+            node.respond(0, None);
+        }
+        assert_eq!(node.score(0).is_full, is_full, "{waited_ms} ms");
+    }
 }
 
 #[test]
