@@ -24,8 +24,12 @@ use crate::config::setup::Setup;
 /// which synchronization is slower.
 pub const MIN_REQUESTS_PER_THREAD: f64 = 300.0;
 
-/// The work of merging one heartbeat into one view, in requests (measured: 40 ns against 130 ns).
-const HEARTBEAT_WORK: f64 = 1.0 / 3.0;
+/// The weight of merging one heartbeat into one view, in requests.
+///
+/// A merge takes a third as long as a request, but fleets with many heartbeats also have many
+/// nodes, and sharding costs more per node. With a weight of one third, 1,900 servers and 100 nodes
+/// used two threads and ran 20% slower.
+const HEARTBEAT_WORK: f64 = 0.1;
 
 /// The weight of a request in a fleet with a single node. Selection cannot be split there, so two
 /// threads need four times as many requests to break even.
@@ -135,9 +139,9 @@ mod tests {
             (9_000.0, 0.0, 8, 4, 4, 4),
             (9_000.0, 0.0, 8, 0, 1, 1),
             (9_000.0, 0.0, 2, 4, 4, 2),
-            // Three heartbeats count as one request.
-            (100.0, 1_497.0, 100, 16, 1, 1),
-            (100.0, 1_503.0, 100, 16, 2, 2),
+            // Ten heartbeats count as one request.
+            (100.0, 4_990.0, 100, 16, 1, 1),
+            (100.0, 5_010.0, 100, 16, 2, 2),
             // A single node needs four times the requests, and cannot split its heartbeats.
             (2_399.0, 9_000.0, 1, 16, 1, 1),
             (2_400.0, 0.0, 1, 16, 2, 1),
@@ -160,7 +164,7 @@ mod tests {
 
     #[test]
     fn heartbeats_keep_threads_busy_without_requests() {
-        let mut plan = Parallelism::for_load(0.0, 3_000.0, 100, 2);
+        let mut plan = Parallelism::for_load(0.0, 9_000.0, 100, 2);
         plan.record_tick(0);
         assert_eq!(plan.node_tasks(), 2);
     }
