@@ -281,7 +281,8 @@ fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
 /// From a pasted configuration to its finished line, which can be taken home and sent to others.
 fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
     let servers = (1..=4).map(|number| format!(" server s{number} 10.0.0.{number}:80 check\n"));
-    let text = "# secret\nbackend app\n balance leastconn\n default-server inter 3s\n".to_owned()
+    let text = "# secret\nbackend app\n mode http\n balance leastconn\n default-server inter 3s\n"
+        .to_owned()
         + &servers.collect::<String>();
     page.run(&format!(
         "$('#open-own').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
@@ -306,7 +307,7 @@ fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
         "HAProxy: backend app has 4 servers under haproxy_leastconn"
     );
     let advice = page.run("$('#steps-to-do').textContent");
-    has(&advice, "Change line 4 of haproxy.cfg to:");
+    has(&advice, "Add after line 2 of haproxy.cfg:");
 
     // No message moves the page.
     page.run("navigator.clipboard.writeText = async text => { window.copied = text; }");
@@ -314,7 +315,7 @@ fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
     let before = page.run(top);
     page.run("[...$('#steps-to-do').querySelectorAll('button')].at(-1).click()");
     page.wait("$('#notice').textContent");
-    has(&page.run("copied"), " default-server inter ");
+    has(&page.run("copied"), " retries 2");
     assert_eq!(page.run(top), before);
 
     page.run("$('#share-it').click()");

@@ -339,7 +339,9 @@ impl Search<'_> {
             broken => harmless.extend(self.mended(&changes[0], broken, candidates)?),
         }
         for change in &changes[1..] {
-            if harmless.len() < SHOWN && self.is_harmless(change, sound)? {
+            // Repairing the best change can produce one of the others.
+            let is_new = harmless.iter().all(|kept| kept.settings != change.settings);
+            if harmless.len() < SHOWN && is_new && self.is_harmless(change, sound)? {
                 harmless.push(change.clone());
             }
         }

@@ -171,7 +171,7 @@ pub fn outcome(drill: &Drill) -> Option<String> {
         return Some(verdict(drill));
     }
     Some(format!(
-        "Then {}. {}",
+        "With this change, {} in the simulation. {}",
         felt(drill, &worst.points[1]),
         verdict(drill)
     ))
@@ -195,7 +195,7 @@ pub fn unhelped(drill: &Drill) -> Option<String> {
             "Change {} helps there, the best line does not.",
             letter(other + 1)
         )),
-        None => Some("No line was found that helps there.".to_owned()),
+        None => Some("No change was found that helps there and is safe elsewhere.".to_owned()),
     }
 }
 

@@ -129,7 +129,7 @@ pub fn differences(
     text
 }
 
-/// `It cures 2 of the 3 accidents that break the objective, and makes none worse.`: the best line.
+/// `It cures 2 of the 3 accidents that break the objective, and makes no passing test fail.`: the best line.
 pub fn verdict(drill: &Drill) -> String {
     let broken = drill.broken(0).len();
     let all = format!("{broken} accidents that break the objective");
@@ -165,7 +165,7 @@ pub fn verdict(drill: &Drill) -> String {
     };
     let costs = match &best.costs[..] {
         [] if drill.reserves.iter().any(lowers) => ", but less reserve is left".to_owned(),
-        [] => ", and makes none worse".to_owned(),
+        [] => ", and makes no passing test fail".to_owned(),
         rows if rows.len() > 2 => format!(", but makes {} worse", rows.len()),
         rows => {
             let worse: Vec<String> = rows

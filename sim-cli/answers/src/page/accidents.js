@@ -127,7 +127,7 @@ function playFrom(time_s) {
 }
 
 /** Numbers as the film writes them, and no line ends before a unit. */
-const typeset = text => text.replace(/(?<=\d) (?=\d{3}\b)/g, ',').replace(/(?<=\d) (?=%|m?s\b)/g, '\u00a0');
+const typeset = text => text.replace(/(?<=\d)(?<!p99) (?=\d{3}\b)/g, ',').replace(/(?<=\d) (?=%|m?s\b)/g, '\u00a0');
 
 function showDrill() {
   const { known, problem, stops } = drill, waits = Boolean(stops && !problem && (!known || known.next));
