@@ -37,6 +37,10 @@ const FAILURE_WEIGHT: f32 = 0.2;
 /// A server with a higher failure rate never counts as faster than the typical one, because errors
 /// are often quick. One failure stays below this rate, and two in a row exceed it.
 const FAILING_RATE: f32 = 0.3;
+/// A server is stalled if its in-flight requests have waited this many typical service times on
+/// average, and it has not responded for as long. With exponential service times, a healthy server
+/// takes that long for two requests in a billion.
+const STALL_TIME: f32 = 20.0;
 /// A failure rate falls from 1 to 0 in this many rounds of one request per server. Counting rounds
 /// instead of time keeps the share of trial requests the same for any number of nodes.
 const FAILURE_MEMORY: f64 = 250.0;
@@ -184,6 +188,14 @@ impl ServerEstimate {
         let age = to_f32(at_ns.saturating_sub(self.responded_at_ns)) / service_ns;
         let lateness = lesser(self.last_response_ns / service_ns, MAX_RESPONSE_TIME) - 1.0;
         lateness / (1.0 + age / LATENESS_HALF_LIFE)
+    }
+
+    /// Whether the server appears to hang. This shows long before a request times out.
+    pub fn is_stalled(&self, in_flight: u32, at_ns: Nanos, fleet: &FleetEstimate) -> bool {
+        let limit_ns = STALL_TIME * fleet.service_ns;
+        in_flight > 0
+            && (at_ns as f64 - self.mean_sent_ns) as f32 > limit_ns
+            && to_f32(at_ns.saturating_sub(self.responded_at_ns)) > limit_ns
     }
 
     /// The fraction of recent attempts that failed, from 0 to 1.

@@ -93,7 +93,7 @@ struct Adaptive {
 /// Lower is better. The derived order compares `is_full` first.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 struct Score {
-    /// No slot is predicted to be free.
+    /// No slot is predicted to be free, or the server appears to hang.
     is_full: bool,
     cost: f32,
 }
@@ -193,8 +193,9 @@ impl Adaptive {
         if config.noise {
             cost += stream.random::<f32>() * NOISE_WIDTH * fleet.remote_share / load.slots.sqrt();
         }
+        let is_stalled = config.count_failures && estimate.is_stalled(state.own, at_ns, fleet);
         Score {
-            is_full: utilization >= 1.0,
+            is_full: utilization >= 1.0 || is_stalled,
             cost,
         }
     }

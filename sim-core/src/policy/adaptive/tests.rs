@@ -416,6 +416,18 @@ fn a_server_looks_no_faster_than_typical_after_two_failures_in_a_row() {
 }
 
 #[test]
+fn a_server_counts_as_full_while_it_leaves_a_request_unanswered() {
+    let mut node = Node::with_load(0);
+    node.send(0);
+    for (more_ms, is_full) in [(195, false), (10, true)] {
+        node.now_ns += more_ms * MILLISECOND;
+        assert_eq!(node.score(0).is_full, is_full);
+    }
+    node.respond(0, Some(Status::Ok));
+    assert!(!node.score(0).is_full);
+}
+
+#[test]
 fn an_abandoned_attempt_is_a_failure_once_it_is_no_longer_quick() {
     for (waited_ms, is_full) in [(24, false), (26, true)] {
         let mut node = Node::with_load(0);
