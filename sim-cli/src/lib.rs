@@ -15,7 +15,7 @@ pub use sim_core::policy::prelude as policy;
 
 use std::process::ExitCode;
 
-use lbsim_answers::CUSTOM_POLICIES;
+use lbsim_analysis::CUSTOM_POLICIES;
 use policy::CustomPolicy;
 
 /// The program `lbsim` with more policies, which scenario and sweep files name like the built-in ones. Returns its exit code.

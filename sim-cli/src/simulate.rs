@@ -8,9 +8,9 @@ use bench_harness::folder;
 use bench_harness::runs::Runs;
 use bench_harness::simulate::Task;
 use bench_harness::sweep::plan::{Plan, PlanErrors};
-use lbsim_answers::custom_policies;
-use lbsim_answers::output::{EXIT_TEMPORARY, Failure, errors};
-use lbsim_answers::scenario::{Overrides, has_any, is_sweep, name};
+use lbsim_analysis::custom_policies;
+use lbsim_analysis::scenario::{Overrides, has_any, is_sweep, name};
+use lbsim_render::output::{EXIT_TEMPORARY, Failure, errors};
 use sim_core::config::{ConfigError, Origin, Scenario};
 use sim_core::report::{Inputs, Results};
 

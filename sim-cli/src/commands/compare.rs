@@ -9,14 +9,15 @@ use bench_harness::folder;
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use lbsim_answers::answer::summary;
-use lbsim_answers::comparison::{
+use lbsim_analysis::custom_policies;
+use lbsim_analysis::scenario::{self, Overrides, is_sweep};
+use lbsim_render::answer::summary;
+use lbsim_render::comparison::{
     Amount, Comparison, Judge, LEGEND, POLICY, TRAFFIC, compare as compared, judge_named, judge_of,
     key,
 };
-use lbsim_answers::output::Failure;
-use lbsim_answers::scenario::{self, Overrides, is_sweep};
-use lbsim_answers::{custom_policies, report};
+use lbsim_render::output::Failure;
+use lbsim_render::report;
 use serde_json::json;
 use sim_core::base::statistics::CONFIDENCE;
 use sim_core::config::{Scenario, TraceConfig};

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap_complete::{Shell, generate};
 
 use crate::terminal::print;
-use lbsim_answers::output::Failure;
+use lbsim_render::output::Failure;
 
 #[derive(clap::Args)]
 pub struct CompletionsArgs {

@@ -15,12 +15,12 @@ use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
-use lbsim_answers::drill::{self, Difference, Drill, Fleet, Simulate, json, summary, text};
-use lbsim_answers::output::{EXIT_TEMPORARY, Failure, number};
-use lbsim_answers::report;
-use lbsim_answers::scenario::{self, Overrides, has_any, parse_override};
+use lbsim_analysis::scenario::{self, Overrides, has_any, parse_override};
 use lbsim_import::proxy::edit::Configured;
 use lbsim_import::{Files, Imported, Known};
+use lbsim_render::drill::{self, Difference, Drill, Fleet, Simulate, json, summary, text};
+use lbsim_render::output::{EXIT_TEMPORARY, Failure, number};
+use lbsim_render::report;
 use serde_json::{Value, json};
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::document::did_you_mean;
@@ -377,7 +377,7 @@ fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> 
         .chain(open)
         .map(|line| format!("  {line}\n"));
     let notes = format!("\nread from your files\n{}", notes.collect::<String>());
-    let (text, traces) = (imported.scenario(), lbsim_answers::traces());
+    let (text, traces) = (imported.scenario(), lbsim_analysis::traces());
     let given = Given {
         file: folder.path().join(IMPORTED),
         text,

@@ -8,9 +8,9 @@ use std::process::ExitCode;
 
 use bench_harness::files::{check_replaceable, write_whole};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use lbsim_answers::output::Failure;
 use lbsim_import::trace::Source;
 use lbsim_import::{Files, Input, Known, NamedField, REQUESTS_HEADER, Rate, Requests, Slots};
+use lbsim_render::output::Failure;
 
 use crate::terminal::{print, say};
 

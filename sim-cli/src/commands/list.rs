@@ -7,7 +7,7 @@ use bench_harness::files::{self, SCENARIOS, SWEEPS, Sample};
 use bench_harness::sweep;
 use clap::ValueEnum;
 use comfy_table::ContentArrangement;
-use lbsim_answers::output::{Failure, table};
+use lbsim_render::output::{Failure, table};
 use sim_core::config::keys::{KEYS, Key};
 use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, SYSTEMS, Setting, System};
 use sim_core::report::{METRICS, Metric};
@@ -122,7 +122,8 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
                 .collect()
         }
         Topic::Keys => {
-            let custom = lbsim_answers::policies().filter(|p| matches!(p, PolicyConfig::Custom(_)));
+            let custom =
+                lbsim_analysis::policies().filter(|p| matches!(p, PolicyConfig::Custom(_)));
             let custom: Vec<Key> = custom.flat_map(|policy| policy.listed()).collect();
             keys(&KEYS, "").chain(keys(&custom, "")).collect()
         }
@@ -134,7 +135,7 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
                 let keys: String = keys(&listed, &prefix).map(|(_, text)| text).collect();
                 (name.to_owned(), format!("{name}\n{about}\n{keys}\n"))
             };
-            lbsim_answers::policies().map(policy).collect()
+            lbsim_analysis::policies().map(policy).collect()
         }
         Topic::Systems => return (SYSTEMS_USE.to_owned(), SYSTEMS.iter().map(system).collect()),
         Topic::Presets => return (PRESETS_USE.to_owned(), PRESETS.iter().map(preset).collect()),

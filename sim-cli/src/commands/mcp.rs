@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use lbsim_answers::output::Failure;
+use lbsim_render::output::Failure;
 
 #[cfg(feature = "mcp")]
 pub fn mcp() -> Result<ExitCode, Failure> {

@@ -23,7 +23,7 @@ use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
-use lbsim_answers::output::{EXIT_BAD_INPUT, Failure};
+use lbsim_render::output::{EXIT_BAD_INPUT, Failure};
 use serde::Deserialize;
 
 use crate::terminal::tell;

@@ -5,8 +5,8 @@ use std::io::{self, BufRead, IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use lbsim_answers::output::Failure;
-use lbsim_answers::questions::{FORM, Form, Question, llm, load, model};
+use lbsim_render::output::Failure;
+use lbsim_render::questions::{FORM, Form, Question, llm, load, model};
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
 

@@ -10,13 +10,13 @@ use bench_harness::execute::Progress;
 use bench_harness::files::{self, SCENARIOS, cannot_read};
 use bench_harness::simulate::EarlierRuns;
 use comfy_table::{LineStyle, Table, TableStyle};
-use lbsim_answers::drill::{
-    self, Change, Drill, Fleet, Placeholder, Row, Simulate, ms, p99_ms, share,
-};
-use lbsim_answers::output::Failure;
-use lbsim_answers::scenario::{Overrides, name, parse_override};
+use lbsim_analysis::scenario::{Overrides, name, parse_override};
 use lbsim_import::proxy::{self, chosen};
 use lbsim_prove::{File, Line, Program, Proof, Run, System, Trial, is_possible, system, version};
+use lbsim_render::drill::{
+    self, Change, Drill, Fleet, Placeholder, Row, Simulate, ms, p99_ms, share,
+};
+use lbsim_render::output::Failure;
 use sim_core::config::{Accident, Scenario};
 use sim_core::document::nearest;
 use sim_core::report::Point;

@@ -1,10 +1,10 @@
 //! What an answer leaves out: servers that are down, more load.
 
 use bench_harness::simulate::Task;
-use lbsim_answers::comparison::{Setting, compare, judge_named};
-use lbsim_answers::drill::{Fleet, fewest, summary};
-use lbsim_answers::output::Failure;
-use lbsim_answers::scenario::Overrides;
+use lbsim_analysis::scenario::Overrides;
+use lbsim_render::comparison::{Setting, compare, judge_named};
+use lbsim_render::drill::{Fleet, fewest, summary};
+use lbsim_render::output::Failure;
 use sim_core::report::{Point, Results};
 
 use super::drill::Drilled;

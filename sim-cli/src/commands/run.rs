@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::{files, folder};
-use lbsim_answers::answer::expect::{self, Check};
-use lbsim_answers::answer::{json, summary};
-use lbsim_answers::comparison::{Judge, judge_of};
-use lbsim_answers::output::{EXIT_TEMPORARY, Failure, metrics};
-use lbsim_answers::report;
+use lbsim_render::answer::expect::{self, Check};
+use lbsim_render::answer::{json, summary};
+use lbsim_render::comparison::{Judge, judge_of};
+use lbsim_render::output::{EXIT_TEMPORARY, Failure, metrics};
+use lbsim_render::report;
 use serde_json::{Map, json};
 use sim_core::config::{Scenario, TraceConfig};
 

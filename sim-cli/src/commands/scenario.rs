@@ -9,11 +9,11 @@ use bench_harness::film::{self, Film};
 use bench_harness::sweep::plan::{Checked, Plan};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use lbsim_answers::output::{Failure, errors};
-use lbsim_answers::scenario::{
+use lbsim_analysis::scenario::{
     Overrides, find, is_sweep, measured, name, parse, parse_override, read,
 };
 use lbsim_import::trace::Traces;
+use lbsim_render::output::{Failure, errors};
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
 use sim_core::report::Inputs;
@@ -52,7 +52,7 @@ impl Given {
         Ok(Self {
             text: read(&file)?,
             file,
-            traces: lbsim_answers::traces(),
+            traces: lbsim_analysis::traces(),
         })
     }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bench_harness::files::SCENARIOS;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use lbsim_answers::output::{EXIT_TEMPORARY, Failure};
-use lbsim_answers::requests::Opened;
-use lbsim_answers::scenario::find;
+use lbsim_analysis::scenario::find;
+use lbsim_render::output::{EXIT_TEMPORARY, Failure};
+use lbsim_render::requests::Opened;
 
 use crate::server::Server;
 use crate::terminal::{self, say};

@@ -12,7 +12,7 @@ use bench_harness::validate::record::{Comparison, read, write};
 use bench_harness::validate::rule::{CONFIDENCE, CONFIDENCE_OF_ALL, Verdict, misses_allowed};
 use bench_harness::validate::table::{Case, Target, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
-use lbsim_answers::output::{Failure, table};
+use lbsim_render::output::{Failure, table};
 use rayon::prelude::*;
 
 use crate::terminal::{self, say, signals};

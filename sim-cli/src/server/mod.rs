@@ -16,8 +16,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bench_harness::execute::Executor;
-use lbsim_answers::page;
-use lbsim_answers::requests::{Answer, Opened, Refusal, refusal};
+use lbsim_render::page;
+use lbsim_render::requests::{Answer, Opened, Refusal, refusal};
 use serde_json::Value;
 
 use http::Request;

@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anstream::{AutoStream, ColorChoice};
-use lbsim_answers::output::Failure;
+use lbsim_render::output::Failure;
 
 /// Writes a line to standard error. A message that cannot be written ends no command. Colours are removed unless it is a
 /// terminal that has them.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use lbsim_answers::output::{EXIT_TEMPORARY, Failure};
+use lbsim_render::output::{EXIT_TEMPORARY, Failure};
 use signal_hook::{
     SigId,
     consts::{SIGINT, SIGTERM},

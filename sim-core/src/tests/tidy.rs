@@ -22,7 +22,7 @@ const FLOORS: [(&str, &[&[&str]]); 3] = [
         ],
     ),
     (
-        "sim-cli/answers/src/",
+        "sim-cli/render/src/",
         &[
             &["output"],
             &["comparison", "questions", "page"],

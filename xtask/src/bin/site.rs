@@ -46,7 +46,7 @@ fn main() -> Result<()> {
     program(root, site, is_test)?;
     for path in files(
         root,
-        &["sim-cli/answers/src/page", "xtask/site"],
+        &["sim-cli/render/src/page", "xtask/site"],
         ["css", "js"],
     )? {
         fs::copy(
@@ -54,7 +54,7 @@ fn main() -> Result<()> {
             site.join(path.file_name().expect("a file")),
         )?;
     }
-    let page = fs::read_to_string(root.join("sim-cli/answers/src/page/page.html"))?;
+    let page = fs::read_to_string(root.join("sim-cli/render/src/page/page.html"))?;
     // Chats want the whole address of a picture; only who publishes the site knows it.
     let address = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
     let head = PREVIEW.replace("ADDRESS", &address.unwrap_or_default()) + POLICY;
@@ -85,7 +85,7 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     run(
         root,
         &format!(
-            "cargo build --locked --profile {profile} --package lbsim-answers --target {TARGET}"
+            "cargo build --locked --profile {profile} --package lbsim-render --target {TARGET}"
         ),
     )?;
     // What unpacks it knows this check only.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use bench_harness::files::SWEEPS;
 use bench_harness::sweep::replications::Shard;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use lbsim_answers::scenario::{Overrides, find, parse_override};
+use lbsim_analysis::scenario::{Overrides, find, parse_override};
 
 #[derive(clap::Args)]
 pub struct SweepArgs {

@@ -10,10 +10,10 @@ use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::sweep::replications::Shard;
 use bench_harness::{folder, memory};
-use lbsim_answers::comparison::judge_of;
-use lbsim_answers::output::Failure;
-use lbsim_answers::report;
-use lbsim_answers::scenario::read;
+use lbsim_analysis::scenario::read;
+use lbsim_render::comparison::judge_of;
+use lbsim_render::output::Failure;
+use lbsim_render::report;
 use serde_json::{Map, json};
 use sim_core::config::TraceConfig;
 
@@ -33,7 +33,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, Failure> {
         .clone()
         .unwrap_or_else(|| Path::new("out").join(&plan.file.name));
     let executor = Executor::new(args.jobs.map(|jobs| jobs as usize));
-    let (shard, traces) = (args.shard.unwrap_or(Shard::WHOLE), lbsim_answers::traces());
+    let (shard, traces) = (args.shard.unwrap_or(Shard::WHOLE), lbsim_analysis::traces());
     let open = |config: &TraceConfig| traces.open(&plan.beside(&config.file), config);
     let task = Task {
         shard,

@@ -7,8 +7,8 @@ use bench_harness::json::point_json;
 use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
 use comfy_table::Table;
-use lbsim_answers::comparison::{METRIC, POLICY, compare, judge_of, key};
-use lbsim_answers::output::{metrics, number, table};
+use lbsim_render::comparison::{METRIC, POLICY, compare, judge_of, key};
+use lbsim_render::output::{metrics, number, table};
 use serde_json::{Map, Value, json};
 use sim_core::report::{Metric, Point, Results, metric};
 

@@ -19,7 +19,7 @@ use crate::drill::fleet::Fleet;
 use crate::drill::judge::Objective;
 use crate::drill::search::{Search, Simulate};
 use crate::drill::summary::{edits, steps};
-use crate::scenario::{Overrides, parse};
+use lbsim_analysis::scenario::{Overrides, parse};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drill/changes/proxies");
 

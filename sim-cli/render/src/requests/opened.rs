@@ -11,7 +11,7 @@ use sim_core::config::{Arrivals, ConfigError, PolicyConfig, Scenario, TraceConfi
 use sim_core::model::arrivals::TraceSource;
 use sim_core::report::Inputs;
 
-use crate::scenario::{self, Overrides, measured, parse};
+use lbsim_analysis::scenario::{self, Overrides, measured, parse};
 
 /// What `lbsim ui` shows if no file is named.
 pub const START: &str = include_str!("start.toml");
@@ -35,7 +35,7 @@ impl Opened {
             file,
             toml,
             named,
-            traces: crate::traces(),
+            traces: lbsim_analysis::traces(),
         })
     }
 

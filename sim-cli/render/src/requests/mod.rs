@@ -30,7 +30,7 @@ use crate::answer;
 use crate::drill::Fleet;
 use crate::output::{EXIT_TEMPORARY, Failure, errors};
 use crate::questions::{self, FORM, OF_TODAY, Question};
-use crate::scenario::{Overrides, has_any};
+use lbsim_analysis::scenario::{Overrides, has_any};
 
 const ENDED: &str = "a newer request has ended this one";
 
@@ -193,7 +193,8 @@ impl Opened {
             let about = mechanism(policy.plain().about());
             json!({ "name": preset.name, "title": preset.system, "about": about, "group": "The same with another selection" })
         });
-        let plain = crate::policies().filter(|policy| Preset::named(policy.name()).is_none());
+        let plain =
+            lbsim_analysis::policies().filter(|policy| Preset::named(policy.name()).is_none());
         let plain = plain.map(|policy| {
             json!({ "name": policy.name(), "about": policy.about(), "group": "Policies alone" })
         });

@@ -9,7 +9,7 @@ use crate::drill::summary::{self, capital, felt};
 use crate::drill::{self, Change, Drill, Fleet, Help, Row, failed, glance, p99, share, text};
 use crate::output::Failure;
 use crate::output::number::counted;
-use crate::scenario::has_any;
+use lbsim_analysis::scenario::has_any;
 
 /// Keys of a scenario that an accident leaves no room for: other words for its policies, other faults, and bounds that may be on
 /// policies that are not shown.

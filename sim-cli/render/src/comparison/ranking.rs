@@ -208,7 +208,7 @@ fn same_load<'p, 'r: 'p>(
 
 /// `--set workload.arrivals.poisson.rate=3840/s`
 fn base_rates(inputs: &Inputs) -> Option<String> {
-    let scenario = plan::scenario(inputs, crate::custom_policies()).ok()?;
+    let scenario = plan::scenario(inputs, lbsim_analysis::custom_policies()).ok()?;
     let written: toml::Table = scenario.to_toml().parse().ok()?;
     let processes = written.get("workload")?.get("arrivals")?.as_table()?.iter();
     let keys = processes.flat_map(|(process, keys)| {

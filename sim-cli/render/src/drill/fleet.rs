@@ -16,7 +16,7 @@ use toml::{Table, Value};
 use super::chains::{pool, retries, together};
 use super::changes::{Change, are_pods, changes, entries, flatten, section};
 use super::search::Simulate;
-use crate::scenario::Overrides;
+use lbsim_analysis::scenario::Overrides;
 
 /// When an accident begins [ns]: the queues are usual by then.
 const BEGIN_NS: Nanos = 3 * SECOND;

@@ -435,7 +435,7 @@ mod tests {
     use crate::drill::fleet::Fleet;
     use crate::drill::search::{Simulate, as_it_is};
     use crate::requests::Opened;
-    use crate::scenario::Overrides;
+    use lbsim_analysis::scenario::Overrides;
 
     #[test]
     fn only_a_test_that_newly_fails_is_a_regression() {

@@ -1,0 +1,17 @@
+//! What lbsim answers: which policy is best, what breaks a fleet and what helps, reports, and the page. It needs no terminal, so that
+//! browsers and other programs can have it too.
+
+#![warn(
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "the caller prints"
+)]
+
+pub mod answer; // results in sentences
+pub mod comparison; // which policy is best
+pub mod drill; // what breaks a fleet, and what helps
+pub mod output; // numbers, metrics and errors
+pub mod page; // documents for the browser
+pub mod questions; // about a new fleet
+pub mod report; // results as a page
+pub mod requests; // what the page asks
