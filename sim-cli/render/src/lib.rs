@@ -10,8 +10,6 @@
 pub mod answer; // results in sentences
 pub mod comparison; // which policy is best
 pub mod drill; // what breaks a fleet, and what helps
+pub mod html;
 pub mod output; // numbers, metrics and errors
-pub mod page; // documents for the browser
 pub mod questions; // about a new fleet
-pub mod report; // results as a page
-pub mod requests; // what the page asks

@@ -16,8 +16,8 @@ use lbsim_render::comparison::{
     Amount, Comparison, Judge, LEGEND, POLICY, TRAFFIC, compare as compared, judge_named, judge_of,
     key,
 };
+use lbsim_render::html;
 use lbsim_render::output::Failure;
-use lbsim_render::report;
 use serde_json::json;
 use sim_core::base::statistics::CONFIDENCE;
 use sim_core::config::{Scenario, TraceConfig};
@@ -97,7 +97,7 @@ fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<Judge>, String>
 }
 
 pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
-    args.html.as_deref().map_or(Ok(()), report::check)?;
+    args.html.as_deref().map_or(Ok(()), html::check)?;
     let folders: Vec<&Path> = args.sources.iter().map(PathBuf::as_path).collect();
     let (results, planned) = match &folders[..] {
         folders if folders.iter().all(|folder| folder.is_dir()) => {
@@ -161,7 +161,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
             .map(|_| summary::notes(&results, &[]))
             .unwrap_or_default();
         let notes = notes + &comparisons[0].reserves() + &in_overload + calm;
-        report::write(html, &results, &notes, judges[0], Some(by), None)?;
+        html::write(html, &results, &notes, judges[0], Some(by), None)?;
     }
     if args.json {
         let metrics: Vec<_> = comparisons.iter().map(Comparison::json).collect();

@@ -19,8 +19,8 @@ use lbsim_analysis::scenario::{self, Overrides, has_any, parse_override};
 use lbsim_import::proxy::edit::Configured;
 use lbsim_import::{Files, Imported, Known};
 use lbsim_render::drill::{self, Difference, Drill, Fleet, Simulate, json, summary, text};
+use lbsim_render::html;
 use lbsim_render::output::{EXIT_TEMPORARY, Failure, number};
-use lbsim_render::report;
 use serde_json::{Value, json};
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::document::did_you_mean;
@@ -116,7 +116,7 @@ pub struct Drilled<'a> {
 }
 
 pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
-    args.html.as_deref().map_or(Ok(()), report::check)?;
+    args.html.as_deref().map_or(Ok(()), html::check)?;
     let drilled = |given| Drilled {
         given,
         set: &args.set,
@@ -472,7 +472,7 @@ impl Drilled<'_> {
             .collect::<Vec<_>>();
         if let Some(html) = html {
             let film = |scenario: &Scenario| self.given.film(scenario, self.threads);
-            report::write_drill(html, &drill, fleet, &self.given.text, &film)?;
+            html::write_drill(html, &drill, fleet, &self.given.text, &film)?;
         }
         let text = if self.is_quiet {
             format!("{}\n", json::json(&drill))

@@ -9,8 +9,8 @@ use bench_harness::{files, folder};
 use lbsim_render::answer::expect::{self, Check};
 use lbsim_render::answer::{json, summary};
 use lbsim_render::comparison::{Judge, judge_of};
+use lbsim_render::html;
 use lbsim_render::output::{EXIT_TEMPORARY, Failure, metrics};
-use lbsim_render::report;
 use serde_json::{Map, json};
 use sim_core::config::{Scenario, TraceConfig};
 
@@ -75,7 +75,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         .iter()
         .map(|name| metrics::named(name, &plan.subjects[0].scenario));
     let named = named.collect::<Result<Vec<_>, _>>()?;
-    html.as_deref().map_or(Ok(()), report::check)?;
+    html.as_deref().map_or(Ok(()), html::check)?;
     args.log
         .as_ref()
         .map_or(Ok(()), |file| files::check_replaceable(file, log::HEADER))?;
@@ -116,7 +116,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     if let Some(html) = html {
         let notes = summary::notes(&results, &skipped) + &otherwise;
         let film = |scenario: &Scenario| given.film(scenario, args.threads);
-        report::write(html, &results, &notes, judge, None, Some(&film))?;
+        html::write(html, &results, &notes, judge, None, Some(&film))?;
     }
     let text = if *json {
         format!("{}\n", json::result_json(&results, &checks, &skipped))

@@ -10,7 +10,7 @@ use bench_harness::files::SCENARIOS;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use lbsim_analysis::scenario::find;
 use lbsim_render::output::{EXIT_TEMPORARY, Failure};
-use lbsim_render::requests::Opened;
+use lbsim_web::api::Session;
 
 use crate::server::Server;
 use crate::terminal::{self, say};
@@ -33,7 +33,7 @@ pub struct UiArgs {
 }
 
 pub fn ui(args: &UiArgs) -> Result<ExitCode, Failure> {
-    let opened = Opened::new(args.file.as_deref())?;
+    let opened = Session::new(args.file.as_deref())?;
     let server = Server::new(opened, args.port)?;
     let address = server.address();
     let text = format!("{address}\n\nThe page is for this computer only. Ctrl-C ends it.\n");

@@ -16,8 +16,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bench_harness::execute::Executor;
-use lbsim_render::page;
-use lbsim_render::requests::{Answer, Opened, Refusal, refusal};
+use lbsim_web::api::{Answer, Refusal, Session, refusal};
+use lbsim_web::assets;
 use serde_json::Value;
 
 use http::Request;
@@ -36,7 +36,7 @@ pub struct Server {
     port: u16,
     /// 128 random bits.
     token: String,
-    opened: Opened,
+    opened: Session,
     /// What stops the work on the last request of each kind.
     working: Mutex<BTreeMap<String, Weak<AtomicBool>>>,
     /// Connections without a request of the page, the oldest first. Any user of this computer can open them.
@@ -45,7 +45,7 @@ pub struct Server {
 
 impl Server {
     /// Port 0 stands for any that is free.
-    pub fn new(opened: Opened, port: u16) -> io::Result<Self> {
+    pub fn new(opened: Session, port: u16) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         let mut bits = [0; 16];
         getrandom::fill(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
@@ -154,10 +154,10 @@ impl Server {
         self.forget(stream);
         match (request.method.as_str(), request.path.as_str()) {
             ("GET", "/") => {
-                let page = page::whole(page::PAGE);
+                let page = assets::page();
                 let policy = format!(
                     "Content-Security-Policy: {}\r\n",
-                    page::security_policy(&page)
+                    assets::content_security_policy(&page)
                 );
                 let head = http::begin(stream, 200, "text/html; charset=utf-8", &policy);
                 Ok(head.and_then(|()| (&**stream).write_all(page.as_bytes())))

@@ -25,10 +25,10 @@ const FLOORS: [(&str, &[&[&str]]); 3] = [
         "sim-cli/render/src/",
         &[
             &["output"],
-            &["comparison", "questions", "page"],
+            &["comparison", "questions"],
             &["answer"],
             &["drill"],
-            &["report", "requests"],
+            &["html"],
         ],
     ),
     ("sim-cli/src/", &[&["terminal"], &["server"], &["commands"]]),

@@ -46,7 +46,11 @@ fn main() -> Result<()> {
     program(root, site, is_test)?;
     for path in files(
         root,
-        &["sim-cli/render/src/page", "xtask/site"],
+        &[
+            "sim-cli/render/src/html/player",
+            "sim-cli/web/src/assets",
+            "xtask/site",
+        ],
         ["css", "js"],
     )? {
         fs::copy(
@@ -54,7 +58,7 @@ fn main() -> Result<()> {
             site.join(path.file_name().expect("a file")),
         )?;
     }
-    let page = fs::read_to_string(root.join("sim-cli/render/src/page/page.html"))?;
+    let page = fs::read_to_string(root.join("sim-cli/web/src/assets/page.html"))?;
     // Chats want the whole address of a picture; only who publishes the site knows it.
     let address = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
     let head = PREVIEW.replace("ADDRESS", &address.unwrap_or_default()) + POLICY;
@@ -84,9 +88,7 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     let program = target.join(TARGET).join(folder).join("lbsim-web.wasm");
     run(
         root,
-        &format!(
-            "cargo build --locked --profile {profile} --package lbsim-render --target {TARGET}"
-        ),
+        &format!("cargo build --locked --profile {profile} --package lbsim-web --target {TARGET}"),
     )?;
     // What unpacks it knows this check only.
     let level = if is_test { "0" } else { "9e" };

@@ -434,8 +434,9 @@ mod tests {
     use super::*;
     use crate::drill::fleet::Fleet;
     use crate::drill::search::{Simulate, as_it_is};
-    use crate::requests::Opened;
-    use lbsim_analysis::scenario::Overrides;
+    use bench_harness::sweep::plan::Plan;
+    use lbsim_analysis::scenario::{Overrides, parse};
+    use sim_core::report::Inputs;
 
     #[test]
     fn only_a_test_that_newly_fails_is_a_regression() {
@@ -457,10 +458,12 @@ mod tests {
         const ONE_FAILS: &str = "a server answers errors, and fast";
         const ALL_FAIL: &str = "every server fails half of its requests";
 
-        let (opened, executor) = (Opened::new(None).expect("no file"), Executor::new(Some(1)));
-        let read = |overrides: &Overrides| opened.read(FLEET, overrides);
+        let executor = Executor::new(Some(1));
+        let read =
+            |overrides: &Overrides| parse(FLEET, overrides, &|_| Err(String::new()), &|_| None);
         let simulate: &Simulate<'_> = &|scenarios| {
-            let plan = opened.plan_of(scenarios, FLEET).expect("a plan");
+            let plan = Plan::of_scenarios("accident", scenarios, Inputs::default(), "".as_ref());
+            let plan = plan.expect("a plan");
             let task = Task::whole(&plan, &executor, &|_| Err(String::new()));
             Ok(task.results()?.expect("all runs"))
         };

@@ -12,8 +12,8 @@ use bench_harness::sweep::replications::Shard;
 use bench_harness::{folder, memory};
 use lbsim_analysis::scenario::read;
 use lbsim_render::comparison::judge_of;
+use lbsim_render::html;
 use lbsim_render::output::Failure;
-use lbsim_render::report;
 use serde_json::{Map, json};
 use sim_core::config::TraceConfig;
 
@@ -25,7 +25,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, Failure> {
     let SweepArgs {
         file, json, quiet, ..
     } = args;
-    args.html.as_deref().map_or(Ok(()), report::check)?;
+    args.html.as_deref().map_or(Ok(()), html::check)?;
     let overrides = args::overrides(&args.set, args.seed, args.replications);
     let plan = planned_sweep(file, &read(file)?, &overrides)?;
     let out = args
@@ -50,7 +50,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, Failure> {
         let results = runs.results(&plan);
         folder::write(&out, &results, &runs, Map::new()).map_err(failed)?;
         if let Some(html) = &args.html {
-            report::write(
+            html::write(
                 html,
                 &results,
                 "",

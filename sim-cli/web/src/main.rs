@@ -6,5 +6,5 @@ use std::io;
 fn main() -> io::Result<()> {
     let line = || io::stdin().lines().next().unwrap_or(Ok(String::new()));
     let (path, body) = (line()?, line()?);
-    lbsim_render::requests::answer_once(&path, &body, &line, io::stdout())
+    lbsim_web::api::answer_once(&path, &body, &line, io::stdout())
 }

@@ -18,7 +18,7 @@ pub const START: &str = include_str!("start.toml");
 /// The first of them that a scenario with one policy has not is compared with it.
 const OTHERS: [&str; 2] = ["round_robin", "haproxy_leastconn"];
 
-pub struct Opened {
+pub struct Session {
     file: PathBuf,
     toml: String,
     /// Files that it names.
@@ -26,7 +26,7 @@ pub struct Opened {
     pub traces: Traces,
 }
 
-impl Opened {
+impl Session {
     pub fn new(file: Option<&Path>) -> Result<Self, String> {
         let toml = file.map_or_else(|| Ok(START.to_owned()), scenario::read)?;
         let named = named_files(&toml);

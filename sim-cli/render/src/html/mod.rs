@@ -1,5 +1,6 @@
 //! `--html`: results as a page in one file, for people without lbsim.
 
+pub mod bundle;
 mod drill;
 mod figures; // the numbers of what the page draws
 mod policies; // a row for each policy, with its latencies
@@ -20,13 +21,13 @@ use sim_core::config::Scenario;
 use sim_core::report::Results;
 use sim_core::report::stability::FAILED_LEAST;
 
+use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 pub use self::drill::write_drill;
 use self::subject::Subject;
 use crate::answer::summary;
 use crate::comparison::{Alternative, Comparison, Judge, POLICY, Setting, compare, key, tabulate};
 use crate::output::Failure;
 use crate::output::number::{self, count, counted};
-use crate::page;
 
 /// A policy that leaves so many more requests without an answer than the best cannot make up for it by latency.
 const UNANSWERED_MAX: f64 = 0.005;
@@ -43,7 +44,8 @@ const PLAYER: usize = 70_000;
 const START: &str = "<!doctype html>";
 
 const STAGE: &str = "<div class=\"stage\"";
-const SCRIPTS: &str = "<script src=\"picture.js\"></script>\n<script src=\"film.js\"></script>\n";
+const SCRIPTS: &str =
+    "<script src=\"picture.js\"></script>\n<script src=\"animation.js\"></script>\n";
 
 /// Makes the film of a scenario, packed with gzip; `None` if there can be none.
 type MakeFilm<'a> = dyn Fn(&Scenario) -> Option<Vec<u8>> + 'a;
@@ -108,16 +110,16 @@ fn page(subject: &Subject<'_>, by: &str, make_film: Option<&MakeFilm<'_>>) -> St
 fn document(name: &str, body: &str) -> String {
     let name = escape(name);
     let player = if body.contains(STAGE) { SCRIPTS } else { "" };
-    let document = page::whole(&format!(
+    let document = format!(
         "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{name}: lbsim report</title>\n<link rel=\"stylesheet\" href=\"film.css\">\n\
+         <title>{name}: lbsim report</title>\n<link rel=\"stylesheet\" href=\"animation.css\">\n\
          <style>{}</style>\n</head>\n<body><main>\n{body}</main>\n\
          {player}<script>{}</script>\n</body></html>\n",
         include_str!("report.css"),
         include_str!("report.js"),
-    ));
-    // Browsers take this part from a server only.
-    let policy = page::security_policy(&document).replace("; frame-ancestors 'none'", "");
+    );
+    let document = inline_assets(&document, &PLAYER_ASSETS);
+    let policy = content_security_policy(&document);
     format!(
         "{START}\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta http-equiv=\"Content-Security-Policy\" content=\"{policy}\">\n{document}"

@@ -5,11 +5,13 @@ use serde_json::{Value, json};
 use sim_core::base::time::seconds;
 use sim_core::document::overrides::SYSTEM;
 
-use crate::drill::summary::{self, capital, felt};
-use crate::drill::{self, Change, Drill, Fleet, Help, Row, failed, glance, p99, share, text};
-use crate::output::Failure;
-use crate::output::number::counted;
 use lbsim_analysis::scenario::has_any;
+use lbsim_render::drill::summary::{self, capital, felt};
+use lbsim_render::drill::{
+    self, Change, Drill, Fleet, Help, Row, failed, glance, p99, share, text,
+};
+use lbsim_render::output::Failure;
+use lbsim_render::output::number::counted;
 
 /// Keys of a scenario that an accident leaves no room for: other words for its policies, other faults, and bounds that may be on
 /// policies that are not shown.

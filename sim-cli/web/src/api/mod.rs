@@ -1,8 +1,8 @@
 //! What the page asks, and the answers: the same from the server of `lbsim ui` and from the program inside a web site.
 
-mod accidents; // what they do to the fleet
+mod drill;
 mod edit; // changes of a scenario's text
-mod opened; // the user's file
+mod session;
 
 use std::cell::RefCell;
 use std::io::{self, Cursor, Write};
@@ -22,15 +22,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sim_core::config::{ConfigError, PRESETS, PolicyConfig, Preset, SYSTEMS, TraceConfig};
 
-use self::accidents::Drilled;
+use self::drill::Drilled;
 use self::edit::Edit;
-pub use self::opened::Opened;
-use self::opened::{START, samples};
-use crate::answer;
-use crate::drill::Fleet;
-use crate::output::{EXIT_TEMPORARY, Failure, errors};
-use crate::questions::{self, FORM, OF_TODAY, Question};
+pub use self::session::Session;
+use self::session::{START, samples};
 use lbsim_analysis::scenario::{Overrides, has_any};
+use lbsim_render::answer;
+use lbsim_render::drill::Fleet;
+use lbsim_render::output::{EXIT_TEMPORARY, Failure, errors};
+use lbsim_render::questions::{self, FORM, OF_TODAY, Question};
 
 const ENDED: &str = "a newer request has ended this one";
 
@@ -181,7 +181,7 @@ fn finished<T>(work: Result<Option<T>, StoreError>) -> Result<T, Refusal> {
     work.ok_or_else(|| refusal(503, ENDED))
 }
 
-impl Opened {
+impl Session {
     /// Policies and scenarios to choose from, the steps of the tour, and the questions about a fleet.
     pub fn choices(&self) -> Value {
         let systems = SYSTEMS.iter().map(|system| {
@@ -350,7 +350,7 @@ pub fn answer_once(
     hear: &Hear,
     mut out: impl Write + Send,
 ) -> io::Result<()> {
-    let opened = Opened::new(None).map_err(io::Error::other)?;
+    let opened = Session::new(None).map_err(io::Error::other)?;
     let executor = Executor::new(Some(1));
     let answer = match path {
         "/choices" => Ok(Answer::Whole(opened.choices())),

@@ -1,0 +1,90 @@
+//! Makes an HTML document self-contained: inlines its style sheets and scripts, and computes a
+//! content security policy that allows nothing else to load.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use sha2::{Digest, Sha256};
+
+/// A style sheet or script that is compiled into the binary.
+pub struct Asset {
+    /// The file name by which documents refer to the asset.
+    pub name: &'static str,
+    /// The contents of the file.
+    pub content: &'static str,
+}
+
+/// The animation player, which both HTML reports and the interactive page use.
+pub const PLAYER_ASSETS: [Asset; 3] = [
+    Asset {
+        name: "animation.css",
+        content: include_str!("player/animation.css"),
+    },
+    Asset {
+        name: "picture.js",
+        content: include_str!("player/picture.js"),
+    },
+    Asset {
+        name: "animation.js",
+        content: include_str!("player/animation.js"),
+    },
+];
+
+/// Replaces each `<link>` or `<script src>` element that refers to one of `assets` with an inline
+/// element that holds the asset's content.
+pub fn inline_assets(document: &str, assets: &[Asset]) -> String {
+    let mut document = document.to_owned();
+    for Asset { name, content } in assets {
+        let link = format!("<link rel=\"stylesheet\" href=\"{name}\">");
+        let script = format!("<script src=\"{name}\"></script>");
+        document = document
+            .replace(&link, &format!("<style>{content}</style>"))
+            .replace(&script, &format!("<script>{content}</script>"));
+    }
+    document
+}
+
+/// Returns a content security policy that allows only the inline styles and scripts of `document`,
+/// `data:` images, and requests to the document's origin.
+///
+/// The policy has no `frame-ancestors` directive, because that is not valid in a `<meta>` element.
+pub fn content_security_policy(document: &str) -> String {
+    let hashes = |element: &str| -> String {
+        let (start, end) = (format!("<{element}>"), format!("</{element}>"));
+        let blocks = document
+            .split(&start)
+            .skip(1)
+            .filter_map(|rest| rest.split_once(&end));
+        let hash = |(block, _): (&str, &str)| {
+            format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(block)))
+        };
+        blocks.map(hash).collect()
+    };
+    format!(
+        "default-src 'none'; connect-src 'self'; img-src data:; style-src{}; script-src{}; \
+         base-uri 'none'; form-action 'none'",
+        hashes("style"),
+        hashes("script")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_player_has_a_label_for_each_kind_of_fault() {
+        let script = include_str!("player/picture.js");
+        for kind in sim_core::config::FaultKind::WORDS {
+            assert!(script.contains(&format!("{kind}: '")), "{kind}");
+        }
+    }
+
+    #[test]
+    fn the_policy_allows_an_inline_block_by_its_hash() {
+        let policy = content_security_policy("<style></style><script>1</script>");
+        // The SHA-256 hash of the empty string.
+        assert!(
+            policy.contains("style-src 'sha256-47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=';")
+        );
+    }
+}

@@ -1,0 +1,14 @@
+//! The interactive web page of lbsim and the API that it calls.
+//!
+//! The page runs in two ways. `lbsim ui` serves it on localhost and passes its HTTP requests to
+//! [`api`]. The static website instead runs this crate's binary as WebAssembly in the browser, once
+//! per request. Both give byte-identical responses.
+
+#![warn(
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "the caller prints"
+)]
+
+pub mod api;
+pub mod assets;
