@@ -374,7 +374,7 @@ pub fn points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let verdict = point.verdict_word();
         let values = metrics
             .iter()
-            .flat_map(|m| interval_cells(point.estimate(m.name).as_ref()));
+            .flat_map(|m| interval_cells(point.estimate(*m).as_ref()));
         let start = start(number, &axes, point).into_iter();
         csv.write_record(start.chain(counts).chain([verdict]).chain(values))?;
     }
@@ -410,7 +410,7 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let start = [number.to_string(), other.to_string()].into_iter();
         let start = start.chain(axes.iter().map(|(_, cells)| cells[number].clone()));
         let values = metrics.iter().flat_map(|metric| {
-            let difference = point.difference(baseline, metric.name);
+            let difference = point.difference(baseline, metric);
             let [mean, low, high] = interval_cells(difference.as_ref().map(|d| &d.interval));
             [
                 mean,

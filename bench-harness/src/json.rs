@@ -8,7 +8,7 @@ use sim_core::report::results::Point;
 /// The verdict on a point, and these metrics of it and of its fleets behind.
 pub fn point_json(point: &Point, asked: &[&Metric]) -> Value {
     let metrics = asked.iter().map(|metric| {
-        let interval = point.estimate(metric.name);
+        let interval = point.estimate(*metric);
         let values = json!({
             "unit": metric.unit,
             "mean": interval.map(|interval| interval.mean),

@@ -10,7 +10,8 @@ use bench_harness::simulate::Task;
 use bench_harness::sweep::plan::{Plan, PlanErrors};
 use lbsim_analysis::custom_policies;
 use lbsim_analysis::scenario::{Overrides, has_any, is_sweep, name};
-use lbsim_render::output::{EXIT_TEMPORARY, Failure, errors};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Origin, Scenario};
 use sim_core::report::{Inputs, Results};
 
@@ -18,8 +19,8 @@ use crate::terminal::progress::{while_running, while_searching};
 use crate::terminal::{say, signals};
 
 /// An error of a folder of results.
-pub fn failed(error: StoreError) -> Failure {
-    let mut failure = Failure::from(error);
+pub fn failed(error: StoreError) -> CliError {
+    let mut failure = CliError::from(error);
     if failure.code == EXIT_TEMPORARY {
         failure.text +=
             "every run that was finished is kept: the same command goes on from there\n";
@@ -27,7 +28,7 @@ pub fn failed(error: StoreError) -> Failure {
     failure
 }
 
-pub fn planned_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, Failure> {
+pub fn planned_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, CliError> {
     parse_sweep(file, text, overrides).map_err(
         |PlanErrors {
              base_path,
@@ -66,7 +67,7 @@ pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Pla
 }
 
 /// Makes the runs of a task.
-pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, Failure> {
+pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
     let Task {
         plan,
         folder: out,
@@ -91,7 +92,7 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, Failure> {
 }
 
 /// The results of a scenario like that of a task.
-pub fn simulate_like(task: &Task<'_>, scenario: Scenario) -> Result<Results, Failure> {
+pub fn simulate_like(task: &Task<'_>, scenario: Scenario) -> Result<Results, CliError> {
     let Plan { inputs, path, .. } = task.plan;
     let inputs = Inputs {
         sweep: None,

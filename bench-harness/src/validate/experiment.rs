@@ -3,7 +3,7 @@
 use sim_core::base::time::Nanos;
 use sim_core::config::Scenario;
 use sim_core::model::result::{Bin, Outcome, RunResult};
-use sim_core::report::metric;
+use sim_core::report::MetricId;
 
 /// The unit of time of the tables: one mean service [ns].
 pub const SERVICE_NS: Nanos = 10_000_000;
@@ -81,8 +81,8 @@ impl RunView<'_> {
     }
 
     /// A metric as users get it; NaN if it is unknown.
-    pub fn metric(&self, name: &str) -> f64 {
-        (metric(name).expect(name).get)(self.scenario, self.result).unwrap_or(f64::NAN)
+    pub fn metric(&self, id: MetricId) -> f64 {
+        (id.metric().get)(self.scenario, self.result).unwrap_or(f64::NAN)
     }
 
     pub fn share(&self, outcome: Outcome) -> f64 {

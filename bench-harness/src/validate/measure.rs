@@ -3,6 +3,7 @@
 use sim_core::base::latency_table::{bucket_of, highest_of};
 use sim_core::base::time::{SECOND, seconds};
 use sim_core::model::result::{Outcome, ServerResult};
+use sim_core::report::MetricId;
 
 use super::experiment::{RunView, SERVICE_NS};
 
@@ -16,10 +17,10 @@ pub type Measure = fn(&RunView<'_>, f64) -> f64;
 pub const MEASURES: &[(&str, Measure)] = &[
     // Requests
     ("mean_latency", |run, _| {
-        run.metric("latency_ms_mean") / UNIT_MS
+        run.metric(MetricId::LatencyMsMean) / UNIT_MS
     }),
     ("mean_sojourn", |run, _| {
-        run.metric("latency_ms_mean") / UNIT_MS - run.delay()
+        run.metric(MetricId::LatencyMsMean) / UNIT_MS - run.delay()
     }),
     ("sd_sojourn", |run, _| {
         run.result.latency.to_histogram().stdev() / UNIT
@@ -73,10 +74,10 @@ pub const MEASURES: &[(&str, Measure)] = &[
     // Failure detection
     ("false_suspicions_per_s", |run, _| false_failures_per_s(run)),
     ("frac_time_suspected", |run, _| {
-        run.metric("false_failure_share")
+        run.metric(MetricId::FalseFailureShare)
     }),
     ("mean_false_suspicion_s", |run, _| {
-        run.metric("false_failure_share") / false_failures_per_s(run)
+        run.metric(MetricId::FalseFailureShare) / false_failures_per_s(run)
     }),
     // Samples are taken just after heartbeats are received, on a grid of quanta: half a quantum too long on average.
     ("mean_age_s", |run, _| {
@@ -171,7 +172,7 @@ fn utilization_of_busiest(run: &RunView<'_>, _: f64) -> f64 {
 /// Of a pair of load balancer and server.
 fn false_failures_per_s(run: &RunView<'_>) -> f64 {
     let pairs = run.result.servers.len() * run.result.nodes.len();
-    run.metric("false_failures_total") / pairs as f64 / seconds(run.result.end_ns)
+    run.metric(MetricId::FalseFailuresTotal) / pairs as f64 / seconds(run.result.end_ns)
 }
 
 /// Times from crash to detection [s], in order; 0 if the server was suspected already.

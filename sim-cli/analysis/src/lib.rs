@@ -10,6 +10,8 @@
     reason = "the caller prints"
 )]
 
+pub mod assertions;
+pub mod run;
 pub mod scenario;
 
 use std::sync::OnceLock;

@@ -7,9 +7,11 @@
     reason = "the caller prints"
 )]
 
-pub mod answer; // results in sentences
 pub mod comparison; // which policy is best
 pub mod drill; // what breaks a fleet, and what helps
+pub mod error;
+pub mod format;
 pub mod html;
-pub mod output; // numbers, metrics and errors
-pub mod questions; // about a new fleet
+pub mod json;
+pub mod questions;
+pub mod text; // about a new fleet

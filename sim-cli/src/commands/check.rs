@@ -6,9 +6,10 @@ use bench_harness::execute::Job;
 use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
 use lbsim_analysis::scenario::is_sweep;
-use lbsim_render::answer::fleet;
-use lbsim_render::output::number;
-use lbsim_render::output::{EXIT_BAD_INPUT, Failure, errors, listed};
+use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
+use lbsim_render::format::number;
+use lbsim_render::format::{errors, listed};
+use lbsim_render::text::scenario as fleet;
 use serde_json::{Map, Value, json};
 use sim_core::base::time::seconds;
 use sim_core::config::{ConfigError, PolicyConfig, Scenario};
@@ -27,7 +28,7 @@ pub struct CheckArgs {
     json: bool,
 }
 
-pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
+pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
     let ScenarioArgs { file: named, set } = &args.scenario;
     let refuse = |base: errors::Source, file: errors::Source, errors: &[ConfigError]| {
         if !args.json {

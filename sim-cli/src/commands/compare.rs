@@ -11,13 +11,13 @@ use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use lbsim_analysis::custom_policies;
 use lbsim_analysis::scenario::{self, Overrides, is_sweep};
-use lbsim_render::answer::summary;
 use lbsim_render::comparison::{
     Amount, Comparison, Judge, LEGEND, POLICY, TRAFFIC, compare as compared, judge_named, judge_of,
     key,
 };
+use lbsim_render::error::CliError;
 use lbsim_render::html;
-use lbsim_render::output::Failure;
+use lbsim_render::text::run as summary;
 use serde_json::json;
 use sim_core::base::statistics::CONFIDENCE;
 use sim_core::config::{Scenario, TraceConfig};
@@ -77,7 +77,7 @@ fn parse_times(text: &str) -> Result<f64, String> {
 }
 
 /// Nobody can tell how few servers are enough, or how much load is too much, without knowing how busy they are.
-fn check_known(by: &str, scenario: &Scenario) -> Result<(), Failure> {
+fn check_known(by: &str, scenario: &Scenario) -> Result<(), CliError> {
     let guesses = scenario.guesses_of_load();
     if guesses.is_empty() || Amount::of(by).is_none() {
         return Ok(());
@@ -96,7 +96,7 @@ fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<Judge>, String>
         .collect()
 }
 
-pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
+pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     args.html.as_deref().map_or(Ok(()), html::check)?;
     let folders: Vec<&Path> = args.sources.iter().map(PathBuf::as_path).collect();
     let (results, planned) = match &folders[..] {
@@ -177,7 +177,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
 }
 
 /// Simulates a scenario or a sweep file.
-fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given)), Failure> {
+fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given)), CliError> {
     let CompareArgs {
         by,
         traffic,
@@ -238,7 +238,7 @@ fn with_traffic(
         ..
     }: &Plan,
     traffic: &[f64],
-) -> Result<Plan, Failure> {
+) -> Result<Plan, CliError> {
     let scenario = |times: &f64| {
         let mut scenario = Scenario::clone(&subjects[0].scenario);
         scenario.scale_load(*times);

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap_complete::{Shell, generate};
 
 use crate::terminal::print;
-use lbsim_render::output::Failure;
+use lbsim_render::error::CliError;
 
 #[derive(clap::Args)]
 pub struct CompletionsArgs {
@@ -13,7 +13,7 @@ pub struct CompletionsArgs {
     shell: Shell,
 }
 
-pub fn completions(args: &CompletionsArgs) -> Result<ExitCode, Failure> {
+pub fn completions(args: &CompletionsArgs) -> Result<ExitCode, CliError> {
     let mut script = Vec::new();
     generate(args.shell, &mut super::command(), "lbsim", &mut script);
     print(&String::from_utf8_lossy(&script))

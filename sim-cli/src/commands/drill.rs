@@ -19,8 +19,9 @@ use lbsim_analysis::scenario::{self, Overrides, has_any, parse_override};
 use lbsim_import::proxy::edit::Configured;
 use lbsim_import::{Files, Imported, Known};
 use lbsim_render::drill::{self, Difference, Drill, Fleet, Simulate, json, summary, text};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::format::number;
 use lbsim_render::html;
-use lbsim_render::output::{EXIT_TEMPORARY, Failure, number};
 use serde_json::{Value, json};
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::document::did_you_mean;
@@ -115,7 +116,7 @@ pub struct Drilled<'a> {
     pub earlier: EarlierRuns,
 }
 
-pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
+pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
     args.html.as_deref().map_or(Ok(()), html::check)?;
     let drilled = |given| Drilled {
         given,
@@ -166,7 +167,7 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, Failure> {
             (source.noted(text, args.json), fails)
         }
     };
-    terminal::write(&text).map_err(|error| Failure::new(EXIT_TEMPORARY, &error))?;
+    terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
     Ok(ExitCode::from(u8::from(fails)))
 }
 
@@ -190,7 +191,7 @@ fn all<'a>(
     args: &DrillArgs,
     cluster: &Cluster<'_>,
     drilled: &dyn Fn(Given) -> Drilled<'a>,
-) -> Result<String, Failure> {
+) -> Result<String, CliError> {
     let (mut found, mut left_out) = (Vec::new(), Vec::new());
     for name in &cluster.deployments {
         match deployment(args, cluster, name)? {
@@ -403,7 +404,7 @@ impl Drilled<'_> {
         }
     }
 
-    pub fn plan(&self, scenarios: Vec<(String, Scenario)>) -> Result<Plan, Failure> {
+    pub fn plan(&self, scenarios: Vec<(String, Scenario)>) -> Result<Plan, CliError> {
         let inputs = Inputs {
             scenario: self.given.text.clone(),
             ..Inputs::default()
@@ -412,7 +413,7 @@ impl Drilled<'_> {
         plan.map_err(|errors| self.given.wrong(&errors))
     }
 
-    pub fn simulate(&self, plan: &Plan) -> Result<Results, Failure> {
+    pub fn simulate(&self, plan: &Plan) -> Result<Results, CliError> {
         let executor = Executor::new(self.threads);
         let traces = |config: &TraceConfig| self.given.trace(config);
         let whole = Task::whole(plan, &executor, &traces);
@@ -432,8 +433,8 @@ impl Drilled<'_> {
     /// What `work` makes of the fleet.
     fn with_fleet<T>(
         &self,
-        work: impl FnOnce(&Fleet<'_>) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        work: impl FnOnce(&Fleet<'_>) -> Result<T, CliError>,
+    ) -> Result<T, CliError> {
         let read = |set: &Overrides| self.given.read(set).map(|(scenario, _)| scenario);
         let is_first = Cell::new(true);
         let simulate: &Simulate<'_> = &|scenarios| {
@@ -458,7 +459,7 @@ impl Drilled<'_> {
         fleet: &Fleet<'_>,
         html: Option<&Path>,
         source: &Source,
-    ) -> Result<(String, bool), Failure> {
+    ) -> Result<(String, bool), CliError> {
         let must = self.must(fleet)?;
         let told = |text: &str| self.tell(text);
         let drill = Drill {
@@ -500,7 +501,7 @@ impl Drilled<'_> {
     }
 
     /// Numbers of the accidents that `[drill]` names.
-    fn must(&self, fleet: &Fleet<'_>) -> Result<Vec<usize>, Failure> {
+    fn must(&self, fleet: &Fleet<'_>) -> Result<Vec<usize>, CliError> {
         let names = fleet
             .accidents
             .iter()
@@ -527,7 +528,7 @@ impl Drilled<'_> {
         old: &Self,
         [old_name, name]: [String; 2],
         unread: &str,
-    ) -> Result<(String, bool), Failure> {
+    ) -> Result<(String, bool), CliError> {
         let set = self.set;
         let read = [old, self].map(|own| move |set: &Overrides| Ok(own.given.read(set)?.0));
         let simulate = [old, self].map(|own| move |scenarios| own.simulate(&own.plan(scenarios)?));

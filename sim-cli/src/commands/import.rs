@@ -10,7 +10,7 @@ use bench_harness::files::{check_replaceable, write_whole};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_import::trace::Source;
 use lbsim_import::{Files, Input, Known, NamedField, REQUESTS_HEADER, Rate, Requests, Slots};
-use lbsim_render::output::Failure;
+use lbsim_render::error::CliError;
 
 use crate::terminal::{print, say};
 
@@ -72,7 +72,7 @@ fn parse_share(text: &str) -> Result<f64, String> {
     share.ok_or_else(|| "write a number from 0 to 1".to_owned())
 }
 
-pub fn import(args: &ImportArgs) -> Result<ExitCode, Failure> {
+pub fn import(args: &ImportArgs) -> Result<ExitCode, CliError> {
     if let Some(queries) = &args.queries {
         return print(queries);
     }

@@ -7,7 +7,8 @@ use bench_harness::files::{self, SCENARIOS, SWEEPS, Sample};
 use bench_harness::sweep;
 use clap::ValueEnum;
 use comfy_table::ContentArrangement;
-use lbsim_render::output::{Failure, table};
+use lbsim_render::error::CliError;
+use lbsim_render::format::table;
 use sim_core::config::keys::{KEYS, Key};
 use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, SYSTEMS, Setting, System};
 use sim_core::report::{METRICS, Metric};
@@ -49,7 +50,7 @@ enum Topic {
 /// What something is called, and its text.
 type Entry = (String, String);
 
-pub fn list(args: &ListArgs) -> Result<ExitCode, Failure> {
+pub fn list(args: &ListArgs) -> Result<ExitCode, CliError> {
     let word = args.word.as_deref().unwrap_or_default();
     let (start, found) = find(args.topic, word);
     if !found.is_empty() {

@@ -23,7 +23,7 @@ use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
-use lbsim_render::output::{EXIT_BAD_INPUT, Failure};
+use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
 use serde::Deserialize;
 
 use crate::terminal::tell;
@@ -122,7 +122,7 @@ fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
 fn explain(wrong: &clap::Error) -> ExitCode {
     match wrong.print() {
         Err(error) if !wrong.use_stderr() && error.kind() != ErrorKind::BrokenPipe => tell(
-            Failure::new(1, &format!("cannot write to standard output: {error}")),
+            CliError::new(1, &format!("cannot write to standard output: {error}")),
         ),
         _ => ExitCode::from(u8::try_from(wrong.exit_code()).unwrap_or(EXIT_BAD_INPUT)),
     }

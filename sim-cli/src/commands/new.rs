@@ -5,7 +5,7 @@ use std::io::{self, BufRead, IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use lbsim_render::output::Failure;
+use lbsim_render::error::CliError;
 use lbsim_render::questions::{FORM, Form, Question, llm, load, model};
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
@@ -64,7 +64,7 @@ pub struct NewArgs {
     force: bool,
 }
 
-pub fn new(args: &NewArgs) -> Result<ExitCode, Failure> {
+pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
     let NewArgs {
         policy,
         balancers,
@@ -113,7 +113,7 @@ fn write<const N: usize>(
     given: [&Option<String>; N],
     hint: &str,
     about: fn(&Scenario) -> String,
-) -> Result<ExitCode, Failure> {
+) -> Result<ExitCode, CliError> {
     let (file, path) = (&args.file, args.file.display());
     if file.exists() && !args.force {
         let problem = "exists: name another file, or replace it with --force";

@@ -16,7 +16,7 @@ use lbsim_prove::{File, Line, Program, Proof, Run, System, Trial, is_possible, s
 use lbsim_render::drill::{
     self, Change, Drill, Fleet, Placeholder, Row, Simulate, ms, p99_ms, share,
 };
-use lbsim_render::output::Failure;
+use lbsim_render::error::CliError;
 use sim_core::config::{Accident, Scenario};
 use sim_core::document::nearest;
 use sim_core::report::Point;
@@ -86,7 +86,7 @@ struct Case<'a> {
     real: Vec<Run>,
 }
 
-pub fn prove(args: &ProveArgs) -> Result<ExitCode, Failure> {
+pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
     let given = Given::find(&args.scenario, &[SCENARIOS])?;
     let (scenario, _) = given
         .read(&args.set)
@@ -131,7 +131,7 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, Failure> {
 }
 
 impl Configuration {
-    fn new(path: &Path, fleet: &str) -> Result<Self, Failure> {
+    fn new(path: &Path, fleet: &str) -> Result<Self, CliError> {
         let name = name(path);
         let text = files::read(path).map_err(|error| cannot_read(path, &error))?;
         let fleets = proxy::read(&text);
@@ -168,7 +168,7 @@ impl Configuration {
         &self,
         program: Option<&Path>,
         cases: &mut [Case<'_>],
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Vec<String>, CliError> {
         let (mut left_out, file) = (
             Vec::new(),
             File {
@@ -400,7 +400,7 @@ fn simulated<'a>(
     fleet: &Fleet<'_>,
     accidents: &[&'a Accident],
     changes: &[&'a Change],
-) -> Result<Vec<Case<'a>>, Failure> {
+) -> Result<Vec<Case<'a>>, CliError> {
     let runs = if accidents.len() > 1 { 1 } else { RUNS };
     let cases = accidents
         .iter()

@@ -4,7 +4,7 @@ use bench_harness::simulate::Task;
 use lbsim_analysis::scenario::Overrides;
 use lbsim_render::comparison::{Setting, compare, judge_named};
 use lbsim_render::drill::{Fleet, fewest, summary};
-use lbsim_render::output::Failure;
+use lbsim_render::error::CliError;
 use sim_core::report::{Point, Results};
 
 use super::drill::Drilled;
@@ -22,7 +22,7 @@ pub fn of_servers(
     drilled: &Drilled<'_>,
     by: &str,
     setting: &Setting<'_>,
-) -> Result<String, Failure> {
+) -> Result<String, CliError> {
     let group = by
         .strip_prefix("servers.")
         .and_then(|by| by.strip_suffix(".count"));
@@ -69,7 +69,7 @@ pub fn of_servers(
 }
 
 /// Retries and hedges that help when servers fail may ruin an overloaded fleet: what they do there. Empty for other keys.
-pub fn in_overload(task: &Task<'_>, results: &Results, by: &str) -> Result<String, Failure> {
+pub fn in_overload(task: &Task<'_>, results: &Results, by: &str) -> Result<String, CliError> {
     let is_extra = ["workload.retries", "workload.hedge"]
         .iter()
         .any(|key| by.starts_with(key));
@@ -94,7 +94,7 @@ pub fn in_overload(task: &Task<'_>, results: &Results, by: &str) -> Result<Strin
         .points
         .iter()
         .map(overloaded)
-        .collect::<Result<_, Failure>>()?;
+        .collect::<Result<_, CliError>>()?;
     let results = Results {
         axes: results.axes.clone(),
         points,

@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::{files, folder};
-use lbsim_render::answer::expect::{self, Check};
-use lbsim_render::answer::{json, summary};
+use lbsim_analysis::assertions;
 use lbsim_render::comparison::{Judge, judge_of};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::format::metrics;
 use lbsim_render::html;
-use lbsim_render::output::{EXIT_TEMPORARY, Failure, metrics};
+use lbsim_render::json::run as json;
+use lbsim_render::text::run as summary;
 use serde_json::{Map, json};
 use sim_core::config::{Scenario, TraceConfig};
 
@@ -58,7 +60,7 @@ pub struct RunArgs {
     quiet: bool,
 }
 
-pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
+pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     let RunArgs {
         scenario,
         out,
@@ -96,7 +98,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     if let Some(log) = &args.log {
         log::write(log, &results.points[0].scenario, &given)?;
     }
-    let checks = expect::check(&results);
+    let checks = assertions::evaluate(&results);
     let judge = judge_of(&results, &named);
     let answer = summary::answer(&results, judge);
     let otherwise = if is_quiet && html.is_none() {
@@ -124,7 +126,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         checks
             .iter()
             .filter(|check| !check.pass)
-            .map(Check::to_string)
+            .map(|check| lbsim_render::text::assertions::describe(check) + "\n")
             .collect()
     } else {
         let written = [
@@ -147,14 +149,14 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
             + &summary::text(&results, &checks, &skipped, &named, args.all)
             + &format!("\n{end}\n")
     };
-    terminal::write(&text).map_err(|error| Failure::new(EXIT_TEMPORARY, &error))?;
+    terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
     Ok(ExitCode::from(u8::from(
         !checks.iter().all(|check| check.pass),
     )))
 }
 
 /// The answer for accidents of the other kind, if the scenario does not say which.
-fn otherwise(task: &Task<'_>, judge: Judge) -> Result<String, Failure> {
+fn otherwise(task: &Task<'_>, judge: Judge) -> Result<String, CliError> {
     let scenario = &*task.plan.subjects[0].scenario;
     if scenario.policies.len() > 1 && scenario.is_calm() {
         return Ok(summary::CALM.to_owned());

@@ -13,7 +13,8 @@ use lbsim_analysis::scenario::{
     Overrides, find, is_sweep, measured, name, parse, parse_override, read,
 };
 use lbsim_import::trace::Traces;
-use lbsim_render::output::{Failure, errors};
+use lbsim_render::error::CliError;
+use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
 use sim_core::report::Inputs;
@@ -74,7 +75,7 @@ impl Given {
         Ok((scenario, files.texts.into_inner()))
     }
 
-    pub fn plan(&self, set: &Overrides) -> Result<Plan, Failure> {
+    pub fn plan(&self, set: &Overrides) -> Result<Plan, CliError> {
         let plan = self.read(set).and_then(|(scenario, files)| {
             let (text, overrides) = (self.text.clone(), set.to_vec());
             let inputs = Inputs {
@@ -88,7 +89,7 @@ impl Given {
         plan.map_err(|errors| self.wrong(&errors))
     }
 
-    pub fn wrong(&self, errors: &[ConfigError]) -> Failure {
+    pub fn wrong(&self, errors: &[ConfigError]) -> CliError {
         let file = (&*self.file, &*self.text);
         errors::failure(file, file, errors)
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bench_harness::files::SCENARIOS;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use lbsim_analysis::scenario::find;
-use lbsim_render::output::{EXIT_TEMPORARY, Failure};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_web::api::Session;
 
 use crate::server::Server;
@@ -32,12 +32,12 @@ pub struct UiArgs {
     port: u16,
 }
 
-pub fn ui(args: &UiArgs) -> Result<ExitCode, Failure> {
+pub fn ui(args: &UiArgs) -> Result<ExitCode, CliError> {
     let opened = Session::new(args.file.as_deref())?;
     let server = Server::new(opened, args.port)?;
     let address = server.address();
     let text = format!("{address}\n\nThe page is for this computer only. Ctrl-C ends it.\n");
-    terminal::write(&text).map_err(|error| Failure::new(EXIT_TEMPORARY, &error))?;
+    terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
     if !args.no_open
         && let Err(error) = open_page(&address)
     {

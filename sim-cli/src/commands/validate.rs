@@ -12,7 +12,8 @@ use bench_harness::validate::record::{Comparison, read, write};
 use bench_harness::validate::rule::{CONFIDENCE, CONFIDENCE_OF_ALL, Verdict, misses_allowed};
 use bench_harness::validate::table::{Case, Target, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
-use lbsim_render::output::{Failure, table};
+use lbsim_render::error::CliError;
+use lbsim_render::format::table;
 use rayon::prelude::*;
 
 use crate::terminal::{self, say, signals};
@@ -41,7 +42,7 @@ pub struct ValidateArgs {
     pub quiet: bool,
 }
 
-pub fn validate(args: &ValidateArgs) -> Result<ExitCode, Failure> {
+pub fn validate(args: &ValidateArgs) -> Result<ExitCode, CliError> {
     let cases = cases(args.quick, args.only.as_deref());
     if cases.is_empty() {
         let (only, tables) = (
@@ -66,7 +67,7 @@ fn measure(
     args: &ValidateArgs,
     cases: &[Case],
     stop: &AtomicBool,
-) -> Result<Option<Vec<Comparison>>, Failure> {
+) -> Result<Option<Vec<Comparison>>, CliError> {
     let program = digest(&fs::read(std::env::current_exe()?)?);
     let measured_by = format!("{} seed {} quick {}", &program[..12], args.seed, args.quick);
     let events_max = if args.quick {
@@ -108,7 +109,7 @@ fn measure(
         .collect();
     bar.inc((cases.len() - left.len()) as u64);
     let done = Mutex::new(done);
-    let one = |index: usize| -> Result<(), Failure> {
+    let one = |index: usize| -> Result<(), CliError> {
         bar.set_message(cases[index].name.clone());
         if let Some(results) = settings.run(&cases[index]) {
             let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
@@ -128,7 +129,7 @@ fn measure(
         .map(|results| results.concat()))
 }
 
-fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, Failure> {
+fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliError> {
     let shown = results
         .iter()
         .filter(|result| !args.quiet || result.verdict != Verdict::Pass);

@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anstream::{AutoStream, ColorChoice};
-use lbsim_render::output::Failure;
+use lbsim_render::error::CliError;
 
 /// Writes a line to standard error. A message that cannot be written ends no command. Colours are removed unless it is a
 /// terminal that has them.
@@ -19,7 +19,7 @@ pub fn say(line: impl Display) {
 }
 
 /// Says why a command ends early.
-pub fn tell(Failure { code, text }: Failure) -> ExitCode {
+pub fn tell(CliError { code, text }: CliError) -> ExitCode {
     let _ = write!(anstream::stderr(), "{}", colour::failure(&text));
     ExitCode::from(code)
 }
@@ -45,8 +45,8 @@ pub fn write(text: &str) -> Result<(), String> {
     }
 }
 
-pub fn print(text: &str) -> Result<ExitCode, Failure> {
+pub fn print(text: &str) -> Result<ExitCode, CliError> {
     write(text)
         .map(|()| ExitCode::SUCCESS)
-        .map_err(|error| Failure::new(1, &error))
+        .map_err(|error| CliError::new(1, &error))
 }

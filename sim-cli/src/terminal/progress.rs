@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use bench_harness::execute::Progress;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use lbsim_render::output::number;
+use lbsim_render::format::number;
 
 /// Shorter work shows nothing.
 const SHOWN_AFTER: Duration = Duration::from_millis(700);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use lbsim_render::output::{EXIT_TEMPORARY, Failure};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use signal_hook::{
     SigId,
     consts::{SIGINT, SIGTERM},
@@ -18,7 +18,7 @@ static FORCING: OnceLock<Vec<SigId>> = OnceLock::new();
 
 /// From now on the first Ctrl-C or SIGTERM sets `stop`, and the second one forces an end. Returns how a command fails that a
 /// signal has ended.
-pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> Failure> {
+pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
     FORCING.get_or_init(|| {
         let has_come = Arc::new(AtomicBool::new(false));
         let note = |signal| {
@@ -32,14 +32,14 @@ pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> Failure> {
         flag::register_usize(signal, Arc::clone(&code), exit_code.into())?;
         flag::register(signal, Arc::clone(stop))?;
     }
-    Ok(move || Failure {
+    Ok(move || CliError {
         code: code.load(Relaxed) as u8,
         text: String::new(),
     })
 }
 
 /// The same without force: other programs would go on running.
-pub fn catch_all(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> Failure> {
+pub fn catch_all(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
     let ended = catch(stop)?;
     for id in FORCING.get().into_iter().flatten() {
         low_level::unregister(*id);

@@ -9,5 +9,5 @@ pub mod trouble;
 pub mod warmup; // how much of the beginning to leave out
 pub mod worst; // when a run went worst // how long an accident does harm
 
-pub use columns::{METRICS, Metric, metric};
-pub use results::{Inputs, Point, Results, needs_steady_state};
+pub use columns::{METRICS, Metric, MetricId, MetricRef, metric};
+pub use results::{Inputs, Point, Results};

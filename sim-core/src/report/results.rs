@@ -3,11 +3,11 @@
 //! Means, intervals and verdicts are worked out here, from the runs, whenever somebody asks for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::columns::{METRICS, Metric, metric};
+use super::columns::{METRICS, Metric, MetricId, MetricRef};
 use super::stability::{Growth, Verdict, judge};
 use crate::base::latency_table::LatencyTable;
 use crate::base::statistics::{
@@ -17,9 +17,9 @@ use crate::base::text::unique;
 use crate::config::{FleetBehind, PolicyConfig, Scenario};
 use crate::model::result::{KindResult, Outcome, RunResult};
 
-/// A latency is a lower bound if an unfinished request has waited as long: the shortest of these waits, the number of such
-/// requests, and of all.
-const UNFINISHED: [&str; 3] = ["unfinished_ms_min", "in_flight", "arrived"];
+/// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
+/// outcomes, latencies and time to first token.
+const KIND_METRICS: usize = MetricId::FirstTokenMsP99 as usize + 1;
 /// A mean is a lower bound if the waits of such requests make up more than this share of it.
 const UNSEEN_MOST: f64 = 0.01;
 
@@ -121,7 +121,7 @@ impl Figures {
                 },
                 ..RunResult::default()
             };
-            let mut metrics: Vec<_> = METRICS[..of_kinds()]
+            let mut metrics: Vec<_> = METRICS[..KIND_METRICS]
                 .iter()
                 .map(|metric| value(metric, &own))
                 .collect();
@@ -138,13 +138,26 @@ impl Figures {
         }
     }
 
-    /// The value of the metric with this name.
-    pub fn value(&self, name: &str) -> Option<f64> {
-        self.metrics[place(name)?]
+    /// Creates the metrics of an invented run, for tests. All other metrics are unknown. If a
+    /// metric is given twice, the last value counts.
+    pub fn from_values(values: impl IntoIterator<Item = (MetricId, f64)>) -> Self {
+        let mut metrics = vec![None; METRICS.len()];
+        for (id, value) in values {
+            metrics[id as usize] = Some(value);
+        }
+        Self {
+            metrics,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the value of a metric of the front tier, or `None` if it is unknown.
+    pub fn value(&self, id: MetricId) -> Option<f64> {
+        self.metrics[id as usize]
     }
 
     pub fn value_at(&self, Place { fleet, metric }: Place) -> Option<f64> {
-        self.of_fleet(fleet).metrics[metric]
+        self.of_fleet(fleet).value(metric)
     }
 
     fn of_fleet(&self, fleet: Option<usize>) -> &Self {
@@ -152,32 +165,19 @@ impl Figures {
     }
 
     /// Whether the value of a latency is at least that, since requests had not ended with the run.
-    fn is_lower_bound(&self, name: &str, value: f64) -> bool {
-        static PLACES: LazyLock<[Option<usize>; 3]> = LazyLock::new(|| UNFINISHED.map(place));
-        let [waited_ms, unfinished, arrived] = PLACES.map(|place| self.metrics[place?]);
-        let Some(waited_ms) = waited_ms else {
+    fn is_lower_bound(&self, id: MetricId, value: f64) -> bool {
+        let Some(waited_ms) = self.value(MetricId::UnfinishedMsMin) else {
             return false;
         };
-        let share = unfinished
-            .zip(arrived)
-            .map_or(0.0, |(unfinished, all)| unfinished / all);
-        match name {
-            "latency_ms_mean" => share * waited_ms > UNSEEN_MOST * value,
-            _ => {
-                (name.starts_with("latency_ms") || name.starts_with("first_token_ms"))
-                    && value >= waited_ms
-            }
+        if id == MetricId::LatencyMsMean {
+            let unfinished_share = self
+                .value(MetricId::InFlight)
+                .zip(self.value(MetricId::Arrived))
+                .map_or(0.0, |(unfinished, arrived)| unfinished / arrived);
+            return unfinished_share * waited_ms > UNSEEN_MOST * value;
         }
+        (id.is_latency() || id.is_time_to_first_token()) && value >= waited_ms
     }
-}
-
-fn place(name: &str) -> Option<usize> {
-    METRICS.iter().position(|metric| metric.name == name)
-}
-
-/// So many metrics, from the first on, are known of each kind of requests: how they ended, and when.
-fn of_kinds() -> usize {
-    place("first_token_ms_p99").expect("a metric") + 1
 }
 
 /// Where the value of a metric is in [`Figures`].
@@ -185,26 +185,33 @@ fn of_kinds() -> usize {
 pub struct Place {
     /// A fleet behind, or a kind of requests.
     fleet: Option<usize>,
-    metric: usize,
+    metric: MetricId,
 }
 
 impl Place {
     /// That of `utilisation`, of `database.utilisation`, or of `export.success_rate`.
     pub fn of(scenario: &Scenario, name: &str) -> Option<Self> {
-        let Some((whose, metric)) = name.rsplit_once('.') else {
+        Self::resolve(scenario, MetricRef::parse(name)?)
+    }
+
+    /// Locates a metric. Returns `None` if the scenario has no dependency or request kind with the
+    /// name of its scope, or if the metric is not recorded for request kinds.
+    pub fn resolve(scenario: &Scenario, metric: MetricRef<'_>) -> Option<Self> {
+        let MetricRef { id, scope } = metric;
+        let Some(scope) = scope else {
             return Some(Self {
                 fleet: None,
-                metric: place(name)?,
+                metric: id,
             });
         };
-        let metric = place(metric)?;
-        let kind = scenario.kind_names().position(|kind| kind == whose);
-        let kind = kind
-            .filter(|_| metric < of_kinds())
+        let kind = scenario
+            .kind_names()
+            .position(|kind| kind == scope)
+            .filter(|_| (id as usize) < KIND_METRICS)
             .map(|kind| scenario.behind.len() + kind);
         Some(Self {
-            fleet: Some(scenario.place_of(whose).or(kind)?),
-            metric,
+            fleet: Some(scenario.place_of(scope).or(kind)?),
+            metric: id,
         })
     }
 }
@@ -265,19 +272,15 @@ impl Point {
     }
 
     /// The mean of a metric in the fleet in front, and in each of those behind.
-    pub fn by_fleet(&self, metric: &str) -> Vec<Option<f64>> {
-        let behind = self
-            .scenario
-            .behind
-            .iter()
-            .map(|own| format!("{}.{metric}", own.name));
-        let names = std::iter::once(metric.to_owned()).chain(behind);
-        names.map(|name| self.mean(&name)).collect()
+    pub fn by_fleet(&self, id: MetricId) -> Vec<Option<f64>> {
+        let dependencies = self.scenario.behind.iter();
+        let means = dependencies.map(|dependency| self.mean(id.in_scope(&dependency.name)));
+        std::iter::once(self.mean(id)).chain(means).collect()
     }
 
     /// The values of a metric, by replication.
-    pub fn values_of(&self, metric: &str) -> Vec<(u32, f64)> {
-        let Some(place) = Place::of(&self.scenario, metric) else {
+    pub fn values_of<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Vec<(u32, f64)> {
+        let Some(place) = Place::resolve(&self.scenario, metric.into()) else {
             return Vec::new();
         };
         let value =
@@ -286,22 +289,22 @@ impl Point {
     }
 
     /// The mean of a metric with its 95 % interval; `None` if no run has a value.
-    pub fn estimate(&self, metric: &str) -> Option<Interval> {
-        let Place { fleet, metric } = Place::of(&self.scenario, metric)?;
-        let (name, figures) = (METRICS[metric].name, || {
-            self.figures().map(|f| f.of_fleet(fleet))
-        });
+    pub fn estimate<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Interval> {
+        let Place { fleet, metric } = Place::resolve(&self.scenario, metric.into())?;
+        let figures = || self.figures().map(|figures| figures.of_fleet(fleet));
         let is_lower_bound = figures().any(|figures| {
-            figures.metrics[metric].is_some_and(|value| figures.is_lower_bound(name, value))
+            figures
+                .value(metric)
+                .is_some_and(|value| figures.is_lower_bound(metric, value))
         });
-        let interval = mean(figures().map(|figures| figures.metrics[metric]))?;
+        let interval = mean(figures().map(|figures| figures.value(metric)))?;
         Some(Interval {
             is_lower_bound,
             ..interval
         })
     }
 
-    pub fn mean(&self, metric: &str) -> Option<f64> {
+    pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
         self.estimate(metric).map(|estimate| estimate.mean)
     }
 
@@ -311,7 +314,7 @@ impl Point {
     }
 
     /// A metric minus that of another point, from replications that both finished: they share their random draws.
-    pub fn difference(&self, other: &Self, metric: &str) -> Option<PairedDifference> {
+    pub fn difference(&self, other: &Self, metric: &Metric) -> Option<PairedDifference> {
         let (own, others) = pairs(&self.values_of(metric), &other.values_of(metric));
         paired_difference(&own, &others, CONFIDENCE)
     }
@@ -386,18 +389,13 @@ impl Results {
             .into_iter()
             .flat_map(|first| first.scenario.kind_names());
         let of_kinds = kinds.flat_map(|kind| {
-            METRICS[..of_kinds()]
+            METRICS[..KIND_METRICS]
                 .iter()
-                .filter_map(move |own| metric(&format!("{kind}.{}", own.name)))
+                .map(move |metric| metric.id.in_scope(kind).metric())
         });
-        own.chain(
-            self.metrics
-                .iter()
-                .copied()
-                .filter(|m| place(m.name).is_none()),
-        )
-        .chain(of_kinds)
-        .collect()
+        own.chain(self.metrics.iter().copied().filter(|m| m.scope.is_some()))
+            .chain(of_kinds)
+            .collect()
     }
 
     /// The runs of all points, those that several share counted for each.
@@ -431,47 +429,32 @@ impl Results {
     }
 }
 
-/// Whether a metric depends on the length of the run unless there is a steady state.
-pub fn needs_steady_state(metric: &str) -> bool {
-    ["latency_ms", "wait_ms"]
-        .iter()
-        .any(|part| metric.contains(part))
-}
-
 #[cfg(test)]
 mod tests {
+    use super::MetricId::{
+        Arrived, InFlight, LatencyMsMean, LatencyMsP99, SuccessRate, UnfinishedMsMin,
+    };
     use super::*;
 
     #[test]
     fn latencies_beyond_what_was_seen_are_lower_bounds() {
         for (name, waited_ms, unfinished, expected) in [
-            ("latency_ms_p99", Some(5_000.0), 1.0, true),
-            ("latency_ms_p99", Some(5_001.0), 1.0, false),
-            ("latency_ms_p99", None, 0.0, false),
-            ("success_rate", Some(5_000.0), 1.0, false),
-            // 1 or 2 % of the requests have waited for at least 4 s each: 40 or 80 ms of 5 000.
-            ("latency_ms_mean", Some(4_000.0), 1.0, false),
-            ("latency_ms_mean", Some(4_000.0), 2.0, true),
+            (LatencyMsP99, Some(5_000.0), 1.0, true),
+            (LatencyMsP99, Some(5_001.0), 1.0, false),
+            (LatencyMsP99, None, 0.0, false),
+            (SuccessRate, Some(5_000.0), 1.0, false),
+            // 1% or 2% of the requests have waited at least 4 s, which adds 40 or 80 ms to a mean
+            // of 5,000 ms.
+            (LatencyMsMean, Some(4_000.0), 1.0, false),
+            (LatencyMsMean, Some(4_000.0), 2.0, true),
         ] {
-            let mut second = vec![
-                (name, 5_000.0),
-                ("in_flight", unfinished),
-                ("arrived", 100.0),
-            ];
-            second.extend(waited_ms.map(|waited| ("unfinished_ms_min", waited)));
-            let first = [(name, 300.0), ("in_flight", 0.0), ("arrived", 100.0)];
-            let run = |given: &[(&str, f64)]| {
-                let value =
-                    |metric: &Metric| Some(given.iter().find(|one| one.0 == metric.name)?.1);
-                let figures = Figures {
-                    metrics: METRICS.iter().map(value).collect(),
-                    ..Figures::default()
-                };
-                Run {
-                    replication: 0,
-                    outcome: Ok(figures),
-                    details: None,
-                }
+            let mut second = vec![(name, 5_000.0), (InFlight, unfinished), (Arrived, 100.0)];
+            second.extend(waited_ms.map(|waited| (UnfinishedMsMin, waited)));
+            let first = [(name, 300.0), (InFlight, 0.0), (Arrived, 100.0)];
+            let run = |values: &[(MetricId, f64)]| Run {
+                replication: 0,
+                outcome: Ok(Figures::from_values(values.iter().copied())),
+                details: None,
             };
             let point = Point::new(Arc::new(crate::tests::fleet("")), 0, String::new());
             let found = Point {
@@ -483,7 +466,7 @@ mod tests {
             assert_eq!(
                 (found.mean, found.is_lower_bound),
                 (2_650.0, expected),
-                "{name}"
+                "{name:?}"
             );
         }
     }

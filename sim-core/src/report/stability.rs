@@ -27,7 +27,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::columns;
+use super::columns::{self, MetricId};
 use super::results::Figures;
 use crate::config::Scenario;
 use crate::model::result::{Bin, RunResult};
@@ -123,27 +123,27 @@ impl Growth {
 /// The verdict on the replications of one policy. Without any: `Stable`.
 pub fn judge(replications: &[&Figures]) -> Verdict {
     // NaN without values: neither above nor below a limit.
-    let mean = |metric: &str| {
+    let mean = |metric: MetricId| {
         let values: Vec<f64> = replications
             .iter()
             .filter_map(|run| run.value(metric))
             .collect();
         values.iter().sum::<f64>() / values.len() as f64
     };
-    let (load, utilisation) = (mean("offered_load"), mean("utilisation"));
-    let sum = |metric: &str| {
+    let (load, utilisation) = (mean(MetricId::OfferedLoad), mean(MetricId::Utilization));
+    let sum = |metric: MetricId| {
         replications
             .iter()
             .filter_map(|run| run.value(metric))
             .sum::<f64>()
     };
-    let (arrived, ok) = (sum("arrived"), sum("ok"));
+    let (arrived, ok) = (sum(MetricId::Arrived), sum(MetricId::Ok));
     if (load >= 1.0 || utilisation > BUSY) && ok / arrived < SUCCESS_LEAST {
         Verdict::Overloaded
     } else if has_piled_up(replications, load >= 1.0) {
         Verdict::Backlogged
     } else if (load.is_nan() || load < LOAD_LOW)
-        && (sum("full") + sum("rejected")) / arrived > 1.0 - SUCCESS_LEAST
+        && (sum(MetricId::Full) + sum(MetricId::Rejected)) / arrived > 1.0 - SUCCESS_LEAST
     {
         Verdict::Refusing
     } else if ok / arrived < 1.0 - FAILED_LEAST {

@@ -1,5 +1,6 @@
 //! The verdict on a policy in words: what fails, why, and what would help.
 
+use super::MetricId;
 use super::results::Point;
 use super::stability::{BUSY, Verdict};
 use crate::base::time::seconds;
@@ -82,17 +83,17 @@ impl Cause {
     }
 
     /// Of the failed requests with the most frequent outcome.
-    fn of_failures(count: impl Fn(&str, Outcome) -> f64) -> Self {
+    fn of_failures(count: impl Fn(MetricId, Outcome) -> f64) -> Self {
         let causes = [
-            ("full", Outcome::Full, Self::FULL_SERVERS),
-            ("refused", Outcome::Refused, Self::DOWN),
-            ("rejected", Outcome::Rejected, Self::NO_SERVER),
-            ("timed_out", Outcome::TimedOut, Self::TIMED_OUT),
-            ("lost", Outcome::Lost, Self::DIED),
-            ("failed", Outcome::Failed, Self::ERRORS),
-            ("in_flight", Outcome::InFlight, Self::UNFINISHED),
+            (MetricId::Full, Outcome::Full, Self::FULL_SERVERS),
+            (MetricId::Refused, Outcome::Refused, Self::DOWN),
+            (MetricId::Rejected, Outcome::Rejected, Self::NO_SERVER),
+            (MetricId::TimedOut, Outcome::TimedOut, Self::TIMED_OUT),
+            (MetricId::Lost, Outcome::Lost, Self::DIED),
+            (MetricId::Failed, Outcome::Failed, Self::ERRORS),
+            (MetricId::InFlight, Outcome::InFlight, Self::UNFINISHED),
         ];
-        let count = |(name, outcome, _): &(&str, Outcome, Self)| count(name, *outcome);
+        let count = |(name, outcome, _): &(MetricId, Outcome, Self)| count(*name, *outcome);
         let most = causes
             .into_iter()
             .max_by(|a, b| count(a).total_cmp(&count(b)));
@@ -119,31 +120,31 @@ struct Knowledge {
 fn cause(
     verdict: Verdict,
     knowledge: Knowledge,
-    mean: impl Fn(&str) -> Option<f64>,
+    mean: impl Fn(MetricId) -> Option<f64>,
 ) -> Option<Cause> {
-    let count = |name: &str| mean(name).unwrap_or(0.0);
+    let count = |name: MetricId| mean(name).unwrap_or(0.0);
     let of_failures = || match Cause::of_failures(|name, _| count(name)) {
         Cause::NO_SERVER if is_over_limit(count) => Cause::OVER_LIMIT,
         Cause::NO_SERVER if seem_failed(count) => Cause::SEEM_FAILED,
         Cause::FULL_SERVERS => why_refused(knowledge, count),
         cause => cause,
     };
-    let load = count("offered_load");
+    let load = count(MetricId::OfferedLoad);
     Some(match verdict {
         Verdict::Stable => return knowledge.forgetful,
-        _ if count("breakdowns_total") > 0.0 && (load < 1.0 || knowledge.has_enough) => {
+        _ if count(MetricId::BreakdownsTotal) > 0.0 && (load < 1.0 || knowledge.has_enough) => {
             Cause::WAVES
         }
         Verdict::Failing => of_failures(),
         Verdict::Refusing => why_refused(knowledge, count),
         Verdict::Backlogged => knowledge.forgetful.unwrap_or(Cause::BACKLOG),
         // Clients that ask again at once are no load.
-        Verdict::Overloaded if is_over_limit(count) && count("utilisation") < BUSY => {
+        Verdict::Overloaded if is_over_limit(count) && count(MetricId::Utilization) < BUSY => {
             Cause::OVER_LIMIT
         }
         // The requests alone would fit.
-        Verdict::Overloaded if load < BUSY && load * count("amplification") > BUSY => {
-            let by_retries = count("retried_total") > count("hedged_total");
+        Verdict::Overloaded if load < BUSY && load * count(MetricId::Amplification) > BUSY => {
+            let by_retries = count(MetricId::RetriedTotal) > count(MetricId::HedgedTotal);
             if by_retries {
                 Cause::RETRY_STORM
             } else {
@@ -151,7 +152,7 @@ fn cause(
             }
         }
         // Those that are left could do it, if requests came there.
-        Verdict::Overloaded if load < 1.0 || count("ok") == 0.0 => match of_failures() {
+        Verdict::Overloaded if load < 1.0 || count(MetricId::Ok) == 0.0 => match of_failures() {
             cause @ (Cause::DOWN | Cause::DIED | Cause::ERRORS | Cause::NO_SERVER) => cause,
             _ => Cause::OVERLOAD,
         },
@@ -160,14 +161,18 @@ fn cause(
 }
 
 /// `stable`, `fails 5.0 %: timeouts`, `overloaded: retry storm`.
-fn words(verdict: Verdict, cause: Option<Cause>, mean: impl Fn(&str) -> Option<f64>) -> String {
-    let count = |name: &str| mean(name).unwrap_or(0.0);
+fn words(verdict: Verdict, cause: Option<Cause>, mean: impl Fn(MetricId) -> Option<f64>) -> String {
+    let count = |name: MetricId| mean(name).unwrap_or(0.0);
     let what = match verdict {
         Verdict::Refusing => {
-            let refused = (count("full") + count("rejected")) / count("arrived");
+            let refused =
+                (count(MetricId::Full) + count(MetricId::Rejected)) / count(MetricId::Arrived);
             format!("refuses {:.1} %", 100.0 * refused)
         }
-        Verdict::Failing => format!("fails {:.1} %", 100.0 * (1.0 - count("success_rate"))),
+        Verdict::Failing => format!(
+            "fails {:.1} %",
+            100.0 * (1.0 - count(MetricId::SuccessRate))
+        ),
         _ => verdict.to_string(),
     };
     match cause.map_or("", |cause| cause.0) {
@@ -177,31 +182,32 @@ fn words(verdict: Verdict, cause: Option<Cause>, mean: impl Fn(&str) -> Option<f
 }
 
 /// Whether load balancers found no server because they took healthy ones for failed.
-fn seem_failed(count: impl Fn(&str) -> f64) -> bool {
-    count("false_failure_share") > EXPLAINED * count("rejected") / count("arrived")
+fn seem_failed(count: impl Fn(MetricId) -> f64) -> bool {
+    count(MetricId::FalseFailureShare)
+        > EXPLAINED * count(MetricId::Rejected) / count(MetricId::Arrived)
 }
 
 /// Whether load balancers had too many requests under way, where they reject any.
-fn is_over_limit(count: impl Fn(&str) -> f64) -> bool {
-    count("over_limit_total") > count("rejected") / 2.0
+fn is_over_limit(count: impl Fn(MetricId) -> f64) -> bool {
+    count(MetricId::OverLimitTotal) > count(MetricId::Rejected) / 2.0
 }
 
 /// Why requests are refused though there are slots for all of them on the whole.
-fn why_refused(knowledge: Knowledge, count: impl Fn(&str) -> f64) -> Cause {
-    let is_uneven = count("imbalance_max_over_mean") > EVEN_MOST;
-    let refused = count("full").max(count("rejected"));
-    let refused_s = refused / count("arrived") * knowledge.window_s;
-    let is_short = count("short_of_servers_s") > EXPLAINED * refused_s;
-    if is_uneven && count("zone_utilisation_max") > BUSY {
+fn why_refused(knowledge: Knowledge, count: impl Fn(MetricId) -> f64) -> Cause {
+    let is_uneven = count(MetricId::ImbalanceMaxOverMean) > EVEN_MOST;
+    let refused = count(MetricId::Full).max(count(MetricId::Rejected));
+    let refused_s = refused / count(MetricId::Arrived) * knowledge.window_s;
+    let is_short = count(MetricId::ShortOfServersS) > EXPLAINED * refused_s;
+    if is_uneven && count(MetricId::ZoneUtilizationMax) > BUSY {
         Cause::FULL_ZONE
-    } else if count("full") <= count("rejected") {
+    } else if count(MetricId::Full) <= count(MetricId::Rejected) {
         if is_over_limit(&count) {
             Cause::OVER_LIMIT
         } else if seem_failed(&count) {
             Cause::SEEM_FAILED
-        } else if count("ejections_total") > 0.0 {
+        } else if count(MetricId::EjectionsTotal) > 0.0 {
             Cause::EJECTED
-        } else if !knowledge.has_reports || is_uneven || is_short || count("ok") == 0.0 {
+        } else if !knowledge.has_reports || is_uneven || is_short || count(MetricId::Ok) == 0.0 {
             Cause::NO_SERVER
         } else {
             Cause::SEEM_FULL
@@ -210,7 +216,7 @@ fn why_refused(knowledge: Knowledge, count: impl Fn(&str) -> f64) -> Cause {
         Cause::UNEVEN_LOAD
     } else if is_short {
         Cause::TOO_FEW_SERVERS
-    } else if count("wait_ms_mean") < count("service_ms_mean") {
+    } else if count(MetricId::WaitMsMean) < count(MetricId::ServiceMsMean) {
         // Queues in which no request waits for long are full by chance, whatever the policy.
         Cause::SHORT_QUEUES
     } else if knowledge.may_herd {
@@ -253,11 +259,11 @@ impl Point {
     /// Share of what requests need that servers read again although another one remembers it, if that costs much time.
     fn read_again(&self) -> Option<f64> {
         let scenario = &self.scenario;
-        let again = scenario.findable_share()? - self.mean("hit_share")?;
+        let again = scenario.findable_share()? - self.mean(MetricId::HitShare)?;
         let longer_ns = again * scenario.reading_ns();
         let latency_ms = self
-            .mean("first_token_ms_p50")
-            .or_else(|| self.mean("latency_ms_mean"))?;
+            .mean(MetricId::FirstTokenMsP50)
+            .or_else(|| self.mean(MetricId::LatencyMsMean))?;
         let busy = longer_ns / 1e9 * scenario.arrivals_per_s() / scenario.readers();
         let is_much = longer_ns / 1e6 > MUCH * latency_ms || busy > MUCH;
         (again > FORGOTTEN_LEAST && is_much).then_some(again)
@@ -297,12 +303,9 @@ impl Point {
             .workload
             .goals
             .map(|_| self.scenario.window())?;
-        let mean = |name: &str| {
-            self.mean(&format!("{USUAL}.{name}"))
-                .or_else(|| self.mean(name))
-        };
-        let in_time = mean("goodput_per_s")? * seconds(window.end - window.start);
-        Some((1.0 - in_time / mean("arrived")?).max(0.0))
+        let mean = |name: MetricId| self.mean(name.in_scope(USUAL)).or_else(|| self.mean(name));
+        let in_time = mean(MetricId::GoodputPerS)? * seconds(window.end - window.start);
+        Some((1.0 - in_time / mean(MetricId::Arrived)?).max(0.0))
     }
 
     /// How many requests load balancers together give a server at once, if they leave it idle.
@@ -320,31 +323,31 @@ impl Point {
     fn of_autoscaler(&self) -> Option<String> {
         let scenario = &self.scenario;
         let most = self
-            .mean("servers_max")
+            .mean(MetricId::ServersMax)
             .filter(|_| scenario.is_scaled() && scenario.is_calm())?;
         let why = if most < f64::from(scenario.server_count()) {
             "grows too slowly: larger steps help (`behavior.scaleUp`), a lower target, or a higher minimum"
         } else {
             "is at its maximum: a higher one helps (`maxReplicas`)"
         };
-        if self.mean("breakdowns_total") > Some(0.0) {
+        if self.mean(MetricId::BreakdownsTotal) > Some(0.0) {
             return Some(format!(
                 "busy servers are restarted by their liveness probe or crash, one after the other, and the autoscaler {why}"
             ));
         }
         let window_s = seconds(scenario.window().end - scenario.window().start);
-        let is_short = self.mean("short_of_servers_s")? > window_s / 2.0;
+        let is_short = self.mean(MetricId::ShortOfServersS)? > window_s / 2.0;
         is_short.then(|| format!("{most:.0} servers are too few, and the autoscaler {why}"))
     }
 
     /// What connections have to do with it, if they do: there are too few, or too many are new.
     fn of_connections(&self, health: &HealthConfig) -> Option<String> {
-        let count = |name: &str| self.mean(name).unwrap_or(0.0);
-        let waited = count("queued_total") + count("over_limit_total");
+        let count = |name: MetricId| self.mean(name).unwrap_or(0.0);
+        let waited = count(MetricId::QueuedTotal) + count(MetricId::OverLimitTotal);
         if let Some(most) = health.max_connections
             && health.max_requests.is_none_or(|requests| most <= requests)
-            && waited > MUCH * count("arrived")
-            && count("utilisation") < BUSY
+            && waited > MUCH * count(MetricId::Arrived)
+            && count(MetricId::Utilization) < BUSY
             && self.tight_limit().is_none()
         {
             let others = health
@@ -358,8 +361,8 @@ impl Point {
             ));
         }
         let handshakes_ns =
-            self.scenario.servers[0].handshake_ns? as f64 * count("connections_opened_total");
-        (handshakes_ns > MUCH * count("arrived") * self.scenario.service_ns_mean()).then(|| {
+            self.scenario.servers[0].handshake_ns? as f64 * count(MetricId::ConnectionsOpenedTotal);
+        (handshakes_ns > MUCH * count(MetricId::Arrived) * self.scenario.service_ns_mean()).then(|| {
             "servers are busy with new connections, and who gives up opens another one: clients that take longer to come \
              back help, or a longer timeout".to_owned()
         })
@@ -368,7 +371,7 @@ impl Point {
     /// The number of the fleet in which requests fail, if clients notice: those in front of it pass on what it answers. 0 is
     /// the fleet in front.
     pub fn broken(&self) -> Option<usize> {
-        let answered = self.by_fleet("success_rate");
+        let answered = self.by_fleet(MetricId::SuccessRate);
         let most = 1.0 - PASSED_ON * (1.0 - answered[0].filter(|mean| *mean < SOUND)?);
         answered
             .iter()
@@ -526,7 +529,7 @@ mod tests {
             ("ok", 900.0),
         ];
         let metrics = metrics.iter().chain(&always);
-        let mean = |name: &str| Some(metrics.clone().find(|(n, _)| *n == name)?.1);
+        let mean = |name: MetricId| Some(metrics.clone().find(|(n, _)| *n == name.name())?.1);
         let knowledge = Knowledge {
             has_reports: true,
             may_herd,

@@ -24,9 +24,10 @@ const FLOORS: [(&str, &[&[&str]]); 3] = [
     (
         "sim-cli/render/src/",
         &[
-            &["output"],
+            &["format"],
             &["comparison", "questions"],
-            &["answer"],
+            &["text"],
+            &["json"],
             &["drill"],
             &["html"],
         ],

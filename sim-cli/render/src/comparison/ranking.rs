@@ -159,7 +159,7 @@ fn rank<'r>(by: usize, points: &[&'r Point], judge: Judge) -> Vec<Alternative<'r
     let alternative = |(point, costs): (&&'r Point, String)| Alternative {
         name: value(point, by).to_owned(),
         point,
-        estimate: point.estimate(judge.0.name),
+        estimate: point.estimate(judge.0),
         rank: usize::MAX,
         finding: None,
         difference: None,

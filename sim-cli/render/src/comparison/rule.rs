@@ -7,14 +7,14 @@
 
 use sim_core::base::latency_table::RESOLUTION;
 use sim_core::base::statistics::ranking::{Candidate, Direction, Finding, Ranking, Rival, ranking};
-use sim_core::config::Scenario;
-use sim_core::report::{Metric, Point, Results, metric, needs_steady_state};
+use sim_core::config::{Scenario, USUAL};
+use sim_core::report::{Metric, MetricId, MetricRef, Point, Results};
 
-use crate::output::{metrics, number};
+use crate::format::{metrics, number};
 
 /// The judge unless the user names another metric.
-pub const METRIC: &str = "latency_ms_p99";
-pub const FIRST_TOKEN: &str = "first_token_ms_p99";
+pub const METRIC: MetricId = MetricId::LatencyMsP99;
+pub const FIRST_TOKEN: MetricId = MetricId::FirstTokenMsP99;
 
 /// Two percentiles may differ by two buckets of the histogram, by chance.
 const PERCENTILE_STEP: f64 = 2.0 * RESOLUTION;
@@ -39,7 +39,7 @@ pub type Judge = (&'static Metric, Direction);
 
 /// A metric that must not suffer for a better value of the judge.
 struct Cost {
-    metric: &'static str,
+    metric: MetricId,
     better: Direction,
     /// Smaller differences do not count.
     least: f64,
@@ -51,7 +51,7 @@ struct Cost {
 
 const COSTS: [Cost; 2] = [
     Cost {
-        metric: "success_rate",
+        metric: MetricId::SuccessRate,
         better: Direction::More,
         // One request in ten thousand is no reason to prefer a slow policy.
         least: 1e-4,
@@ -62,7 +62,7 @@ const COSTS: [Cost; 2] = [
         },
     },
     Cost {
-        metric: "false_failures_total",
+        metric: MetricId::FalseFailuresTotal,
         better: Direction::Less,
         least: 0.0,
         judges: "detection_ms",
@@ -92,7 +92,7 @@ impl Cost {
 
 /// The first of these metrics that can judge.
 pub fn judge(named: &[&'static Metric]) -> Judge {
-    let mut judges = named.iter().copied().chain(metric(METRIC));
+    let mut judges = named.iter().copied().chain([METRIC.metric()]);
     judges
         .find_map(|metric| Some((metric, metric.better?)))
         .expect("less latency is better")
@@ -103,16 +103,16 @@ pub fn judge_of(results: &Results, named: &[&'static Metric]) -> Judge {
     let own = results
         .points
         .first()
-        .and_then(|point| metric(usual(&point.scenario)));
+        .map(|point| usual(&point.scenario).metric());
     judge(&named.iter().copied().chain(own).collect::<Vec<_>>())
 }
 
 /// What people wait for: of a language model the first token, and not that of batch jobs.
-pub const fn usual(scenario: &Scenario) -> &'static str {
+pub fn usual(scenario: &Scenario) -> MetricRef<'static> {
     match (scenario.workload.tokens, scenario.requests.is_empty()) {
-        (None, _) => METRIC,
-        (_, true) => FIRST_TOKEN,
-        (_, false) => "usual.first_token_ms_p99",
+        (None, _) => METRIC.into(),
+        (_, true) => FIRST_TOKEN.into(),
+        (_, false) => FIRST_TOKEN.in_scope(USUAL),
     }
 }
 
@@ -128,7 +128,7 @@ pub fn judge_named(name: &str, scenario: &Scenario) -> Result<Judge, String> {
 
 /// Ranks alternatives; `None` if nobody can be called best. Also returns what each one pays, in words.
 pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<String>) {
-    let candidates = |metric: &str, is_ranked: &[bool], may_lead: &[bool]| -> Vec<Candidate> {
+    let candidates = |metric: &Metric, is_ranked: &[bool], may_lead: &[bool]| -> Vec<Candidate> {
         let flags = is_ranked.iter().zip(may_lead);
         let candidate = |(point, (&is_ranked, &may_lead)): (&&Point, _)| Candidate {
             values: point.values_of(metric),
@@ -137,9 +137,9 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
         };
         points.iter().zip(flags).map(candidate).collect()
     };
-    let is_steady = |point: &&Point| !needs_steady_state(judge.name) || point.is_steady();
+    let is_steady = |point: &&Point| !judge.id.needs_steady_state() || point.is_steady();
     let is_steady: Vec<bool> = points.iter().map(is_steady).collect();
-    let has_value = |point: &&Point| !point.values_of(judge.name).is_empty();
+    let has_value = |point: &&Point| !point.values_of(judge).is_empty();
     let mut may_lead: Vec<bool> = points.iter().map(has_value).collect();
     let mut paid = vec![Vec::new(); points.len()];
     let all = vec![true; points.len()];
@@ -156,7 +156,7 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
             let found = ranking(
                 cost.better,
                 0.0,
-                &candidates(cost.metric, is_ranked, &may_lead),
+                &candidates(cost.metric.metric(), is_ranked, &may_lead),
             );
             for (best, rival) in found
                 .iter()
@@ -172,7 +172,7 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
         }
     }
     if judge.unit == "ms" {
-        let time = |i: usize| points[i].mean(judge.name).filter(|_| is_steady[i]);
+        let time = |i: usize| points[i].mean(judge).filter(|_| is_steady[i]);
         let free = (0..points.len())
             .filter(|i| may_lead[*i])
             .filter_map(time)
@@ -184,7 +184,7 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
             may_lead[i] |= is_far_better && costs.iter().all(|(_, is_slight)| *is_slight);
         }
     }
-    let resolution = if judge.name.contains("latency_ms_p") {
+    let resolution = if judge.id.is_latency_percentile() {
         PERCENTILE_STEP
     } else {
         0.0
@@ -192,7 +192,7 @@ pub fn rank((judge, better): Judge, points: &[&Point]) -> (Option<Ranking>, Vec<
     let ranking = ranking(
         better,
         resolution,
-        &candidates(judge.name, &is_steady, &may_lead),
+        &candidates(judge, &is_steady, &may_lead),
     );
     let words = |costs: Vec<(String, bool)>| {
         costs
@@ -314,14 +314,17 @@ mod tests {
     #[test]
     fn the_first_metric_that_can_judge_does() {
         for (named, expected) in [
-            ("", METRIC),
-            ("utilisation", METRIC),
+            ("", METRIC.name()),
+            ("utilisation", METRIC.name()),
             (
                 "utilisation detection_ms_mean success_rate",
                 "detection_ms_mean",
             ),
         ] {
-            let named: Vec<_> = named.split(' ').filter_map(metric).collect();
+            let named: Vec<_> = named
+                .split(' ')
+                .filter_map(sim_core::report::metric)
+                .collect();
             assert_eq!(judge(&named).0.name, expected);
         }
     }

@@ -5,13 +5,14 @@ use std::fmt::Write;
 
 use sim_core::base::statistics::Interval;
 use sim_core::base::text::{LISTED_MOST, unique};
+use sim_core::report::MetricId;
 use sim_core::report::stability::Verdict;
 
 use super::POLICY;
 use super::curve::{Amount, Curve};
 use super::ranking::{Alternative, Comparison, Setting};
 use super::rule::UNCERTAIN;
-use crate::output::{self, listed, number};
+use crate::format::{self, listed, number};
 
 /// The longest bar of a curve [characters].
 const BAR: f64 = 30.0;
@@ -386,7 +387,7 @@ fn table(unit: &str, setting: &Setting<'_>) -> String {
             let [name, estimate, remarks] = row(step, busy(step).unwrap_or_default());
             [name, estimate, format!("{} {remarks}", bar(step))]
         });
-        return output::table(rows, 1..2).trim_fmt();
+        return format::table(rows, 1..2).trim_fmt();
     }
     let rows = setting.ranked().into_iter().map(|alternative| {
         let finding = alternative.finding().replace('_', " ");
@@ -396,7 +397,7 @@ fn table(unit: &str, setting: &Setting<'_>) -> String {
         });
         row(alternative, finding + &difference.unwrap_or_default())
     });
-    output::table(rows, 1..2).trim_fmt()
+    format::table(rows, 1..2).trim_fmt()
 }
 
 /// `100, 200 miss the goal of 500 ms`, if any of these do.
@@ -433,7 +434,10 @@ fn holds(alternative: &Alternative<'_>) -> &'static str {
 
 /// `98 % busy`, `database 98 % busy`: how little room is left in the fullest fleet.
 fn busy(Alternative { point, .. }: &Alternative<'_>) -> Option<String> {
-    let by_fleet = point.by_fleet("utilisation").into_iter().enumerate();
+    let by_fleet = point
+        .by_fleet(MetricId::Utilization)
+        .into_iter()
+        .enumerate();
     let busiest = by_fleet.max_by(|(_, a), (_, b)| a.partial_cmp(b).unwrap_or(Ordering::Equal));
     // Slots say nothing where memory is the limit.
     let (fleet, busy) = busiest.filter(|_| point.scenario.workload.tokens.is_none())?;

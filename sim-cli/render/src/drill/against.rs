@@ -8,7 +8,7 @@ use sim_core::report::Point;
 use super::fleet::Fleet;
 use super::judge::{Mark, Objective, Row, failed};
 use super::search::{as_it_is, is_worse};
-use crate::output::Failure;
+use crate::error::CliError;
 
 /// No p99 makes up for so many more failed requests, as a share: it is only that of the answered ones.
 const FAILED_DECIDES: f64 = 0.1;
@@ -54,7 +54,7 @@ impl Difference {
 }
 
 /// All accidents of two fleets. The objective is that of the new one, or else that of the old one.
-pub fn against([old, new]: [&Fleet<'_>; 2]) -> Result<(Objective, Vec<Difference>), Failure> {
+pub fn against([old, new]: [&Fleet<'_>; 2]) -> Result<(Objective, Vec<Difference>), CliError> {
     let of_new = new
         .accidents
         .iter()

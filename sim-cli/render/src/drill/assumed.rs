@@ -6,7 +6,7 @@ use sim_core::policy::view::sets::ZoneRule;
 
 use super::fleet::Fleet;
 use super::judge::{Row, failed};
-use crate::output::number::{count, counted, rounded};
+use crate::format::number::{count, counted, rounded};
 
 /// A guess, and what else may be true: keys of the scenario with other values.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@
 //! those that it does not survive raise it, and then other seeds get their turn.
 
 use sim_core::config::{Accident, Scenario};
+use sim_core::report::MetricId;
 use sim_core::report::Point;
 
 use super::changes::Change;
@@ -11,7 +12,7 @@ use super::fleet::Fleet;
 use super::judge::{MEAN, Row};
 use super::reserve::BUSY_MOST;
 use super::search::{ONE, Search, as_it_is};
-use crate::output::Failure;
+use crate::error::CliError;
 
 /// So many times today's traffic comes while something fails.
 const GROWTH: f64 = 1.2;
@@ -57,7 +58,7 @@ pub enum Unknown {
 }
 
 /// The same as a drill finds for today's policy. Only the servers of this group become fewer.
-pub fn fewest(fleet: &Fleet<'_>, group: usize) -> Result<Result<Fewest, Unknown>, Failure> {
+pub fn fewest(fleet: &Fleet<'_>, group: usize) -> Result<Result<Fewest, Unknown>, CliError> {
     if let Some(unknown) = unknown(&fleet.scenario, group) {
         return Ok(Err(unknown));
     }
@@ -99,7 +100,7 @@ impl Search<'_> {
         policy: usize,
         change: &Change,
         group: Option<usize>,
-    ) -> Result<Result<Fewest, Unknown>, Failure> {
+    ) -> Result<Result<Fewest, Unknown>, CliError> {
         let scenario = &self.fleet.scenario;
         let groups = scenario.servers.iter().enumerate();
         let largest = groups.min_by_key(|(_, own)| (own.priority, u32::MAX - own.count));
@@ -182,7 +183,7 @@ fn counts(scenario: &Scenario, group: usize) -> Vec<u32> {
 
 impl Sizing<'_> {
     /// The place of the lowest count that survives, or their number; and what the one before it does not survive.
-    fn least(&self, rows: &[Row]) -> Result<(usize, Option<(String, Point)>), Failure> {
+    fn least(&self, rows: &[Row]) -> Result<(usize, Option<(String, Point)>), CliError> {
         let Search { objective, .. } = self.search;
         let (mut place, mut too_few, mut passed) = (0, None, 0);
         let strain = |row: &&Row| objective.strain(&row.points[self.policy]);
@@ -245,10 +246,10 @@ impl Sizing<'_> {
         mut place: usize,
         ahead: usize,
         seed: u64,
-    ) -> Result<Option<(usize, Option<Point>)>, Failure> {
+    ) -> Result<Option<(usize, Option<Point>)>, CliError> {
         let Self { search, counts, .. } = self;
         let runs = search.replications() + 1;
-        let with = |count: u32| -> Result<Option<Point>, Failure> {
+        let with = |count: u32| -> Result<Option<Point>, CliError> {
             Ok(self
                 .points(&[&row.accident], count, Some(seed), runs)?
                 .remove(0))
@@ -285,7 +286,7 @@ impl Sizing<'_> {
         count: u32,
         seed: Option<u64>,
         runs: u32,
-    ) -> Result<Vec<Option<Point>>, Failure> {
+    ) -> Result<Vec<Option<Point>>, CliError> {
         let named = |accident: &&Accident| {
             let mut scenario = self.scenario(accident, count)?;
             if let Some(seed) = seed {
@@ -315,7 +316,7 @@ impl Sizing<'_> {
         let (today, Some(point)) = (&row.points[self.policy], point) else {
             return false;
         };
-        let answers = |point: &Point| point.mean("goodput_per_s").unwrap_or(0.0);
+        let answers = |point: &Point| point.mean(MetricId::GoodputPerS).unwrap_or(0.0);
         let needed = other.map_or(growth(&row.accident) * answers(today), answers);
         let is_throttled = point.scenario.workload.closed_loop.is_some()
             && !self.search.breaks(today)

@@ -11,7 +11,7 @@ use super::changes::Change;
 use super::judge::{Mark, Row, is_lost};
 use super::search::{Drill, FAILED_FEW, HELPS, Help, ONE, Search, is_worse};
 use super::text::figures;
-use crate::output::Failure;
+use crate::error::CliError;
 
 /// Pairs of changes that are tried,
 const PAIRS: usize = 4;
@@ -48,7 +48,7 @@ struct Tried {
 }
 
 /// Simulates changes in the accidents that hurt, and leaves out those that ruin one.
-type Trial<'a> = dyn Fn(Vec<Change>) -> Result<Vec<Tried>, Failure> + 'a;
+type Trial<'a> = dyn Fn(Vec<Change>) -> Result<Vec<Tried>, CliError> + 'a;
 
 impl Tried {
     fn solves(&self) -> bool {
@@ -114,7 +114,7 @@ fn by_total(a: &Tried, b: &Tried) -> Ordering {
 }
 
 /// The changes that leave the least harm. `bounds`: in some of the accidents; who does more there is not tried in the others.
-fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, Failure> {
+fn leading(mut bounds: Vec<Tried>, tried: &Trial<'_>) -> Result<Vec<Tried>, CliError> {
     bounds.sort_by(by_total);
     let (mut bounds, mut found) = (bounds.into_iter(), Vec::<Tried>::new());
     loop {
@@ -152,7 +152,7 @@ impl Search<'_> {
         &self,
         accidents: &[(&Accident, Option<&Point>)],
         changes: Vec<Change>,
-    ) -> Result<Vec<Tried>, Failure> {
+    ) -> Result<Vec<Tried>, CliError> {
         // Options of one policy are none of another.
         let is_possible = |change: &Change| {
             self.fleet
@@ -183,7 +183,7 @@ impl Search<'_> {
         &self,
         change: &Change,
         accidents: &'a [Accident],
-    ) -> Result<Vec<&'a Accident>, Failure> {
+    ) -> Result<Vec<&'a Accident>, CliError> {
         let points = self.points(accidents, std::slice::from_ref(change), ONE)?;
         let breaks = |point: &Point| self.breaks(point) && !self.objective.is_close(point);
         let broken = accidents
@@ -194,7 +194,7 @@ impl Search<'_> {
     }
 
     /// Whether there is none; the first one ends the search.
-    fn is_harmless(&self, change: &Change, accidents: &[Accident]) -> Result<bool, Failure> {
+    fn is_harmless(&self, change: &Change, accidents: &[Accident]) -> Result<bool, CliError> {
         for some in accidents.chunks(AT_ONCE) {
             if !self.broken_by(change, some)?.is_empty() {
                 return Ok(false);
@@ -209,7 +209,7 @@ impl Search<'_> {
         drill: &mut Drill,
         hurt: &[usize],
         candidates: &[Change],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let is_hurt = |(row, _): &(usize, &Row)| hurt.contains(row);
         let (hurting, sound): (Vec<_>, Vec<_>) = drill.rows.iter().enumerate().partition(is_hurt);
         let accidents = |rows: &[(usize, &Row)]| -> Vec<Accident> {
@@ -236,7 +236,7 @@ impl Search<'_> {
             .iter()
             .map(|own| Some(own).filter(|own| self.objective.is_beyond_help(own)));
         let given: Vec<_> = hurting.iter().zip(given).collect();
-        let tried = |changes| -> Result<Vec<Tried>, Failure> {
+        let tried = |changes| -> Result<Vec<Tried>, CliError> {
             let mut found = self.tried(&given, changes)?;
             found.retain(|tried| {
                 tried
@@ -256,7 +256,7 @@ impl Search<'_> {
             candidates.to_vec(),
         )?;
         let leading = leading(bounds, &tried)?;
-        let check = |drill: &mut Drill, found| -> Result<(), Failure> {
+        let check = |drill: &mut Drill, found| -> Result<(), CliError> {
             for checked in self.ranked(found, (&now, &hurting), &tried)? {
                 if drill.help.is_empty() {
                     self.compare(drill, self.harmless(&checked, &sound, candidates)?)?;
@@ -279,7 +279,7 @@ impl Search<'_> {
         mut found: Vec<Tried>,
         (now, hurting): (&Tried, &[Accident]),
         tried: &Trial<'_>,
-    ) -> Result<Vec<Vec<Change>>, Failure> {
+    ) -> Result<Vec<Vec<Change>>, CliError> {
         // One line is better than two, unless these help clearly more.
         let is_solved = found.iter().any(Tried::solves);
         let enough = HELPS
@@ -332,7 +332,7 @@ impl Search<'_> {
         changes: &[Change],
         sound: &[Accident],
         candidates: &[Change],
-    ) -> Result<Vec<Change>, Failure> {
+    ) -> Result<Vec<Change>, CliError> {
         let mut harmless = Vec::new();
         match &self.broken_by(&changes[0], sound)?[..] {
             [] => harmless.push(changes[0].clone()),
@@ -354,7 +354,7 @@ impl Search<'_> {
         change: &Change,
         broken: &[&Accident],
         candidates: &[Change],
-    ) -> Result<Option<Change>, Failure> {
+    ) -> Result<Option<Change>, CliError> {
         let broken: Vec<_> = broken.iter().map(|accident| (*accident, None)).collect();
         let both = candidates
             .iter()
@@ -369,7 +369,7 @@ impl Search<'_> {
     }
 
     /// Simulates changes in all accidents, and keeps those that help.
-    fn compare(&self, drill: &mut Drill, changes: Vec<Change>) -> Result<(), Failure> {
+    fn compare(&self, drill: &mut Drill, changes: Vec<Change>) -> Result<(), CliError> {
         let all: Vec<&Accident> = drill.rows.iter().map(|row| &row.accident).collect();
         let points = self.points(&all, &changes, self.replications())?;
         drill
@@ -475,7 +475,7 @@ mod tests {
             ..Change::default()
         };
         // The number of recommendations from the whole search, and from its last step alone.
-        let recommendations = |names: &[&str]| -> Result<[usize; 2], Failure> {
+        let recommendations = |names: &[&str]| -> Result<[usize; 2], CliError> {
             let mut tests = fleet.accidents.clone();
             tests.retain(|test| *test == fleet.accidents[0] || names.contains(&&*test.name));
             let (objective, rows) = as_it_is(&fleet, &tests, None)?;

@@ -28,7 +28,7 @@ fn point(objective: &Objective, point: &Point) -> Value {
     json!({
         "objective": objective.mark(point).word(),
         "failed_share": failed(point),
-        (usual(&point.scenario)): p99_ms(point),
+        (usual(&point.scenario).to_string()): p99_ms(point),
         "trouble_s": seconds(objective.trouble_ns(point)),
     })
 }
@@ -71,7 +71,7 @@ pub fn json(drill: &Drill) -> Value {
         let too_few = too_few.as_ref().map(|(accident, own)| {
             json!({ "servers": own.count, "accident": accident, "figures": point(&drill.objective, &own.point) })
         });
-        Some(json!({ "own": own, "enough": enough.as_ref().map(|own| own.count), MEAN: mean_ms, "too_few": too_few }))
+        Some(json!({ "own": own, "enough": enough.as_ref().map(|own| own.count), (MEAN.name()): mean_ms, "too_few": too_few }))
     });
     let reserves = drill.reserves.iter().map(|reserve| {
         let curve = |Curve { holds, breaks, points }: &Curve| {

@@ -3,21 +3,21 @@
 use std::cmp::Reverse;
 
 use bench_harness::simulate::is_without_failures;
+use lbsim_analysis::assertions::{self, meets};
 use sim_core::base::statistics::Interval;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Accident, Expectation, FaultKind, Scenario};
 use sim_core::model::result::RunResult;
-use sim_core::report::Point;
 use sim_core::report::trouble::{Limits, trouble_ns};
+use sim_core::report::{MetricId, MetricRef, Point};
 
 use super::fleet::lead_ns;
-use crate::answer::expect::meets;
 use crate::comparison::{FIRST_TOKEN, METRIC, usual};
-use crate::output::number;
+use crate::format::number;
 
-const ANSWERED: &str = "success_rate";
-const ARRIVED: &str = "arrived";
-pub const MEAN: &str = "latency_ms_mean";
+const ANSWERED: MetricId = MetricId::SuccessRate;
+const ARRIVED: MetricId = MetricId::Arrived;
+pub const MEAN: MetricId = MetricId::LatencyMsMean;
 /// Without an `[objective]`, so many requests may fail,
 const FAILED_MOST: f64 = 0.01;
 /// and the p99 may be so many times that of the calm fleet.
@@ -66,8 +66,8 @@ pub struct Row {
 impl Objective {
     /// That of the scenario; by default it follows from its goal, or from how today's policy does while nothing happens.
     pub fn new(given: &[Expectation], calm: &Point) -> Self {
-        let bound = |metric: &str, comparison, bound| {
-            let metric = metric.to_owned();
+        let bound = |metric: MetricRef<'_>, comparison, bound| {
+            let metric = metric.to_string();
             Expectation {
                 policy: None,
                 metric,
@@ -75,7 +75,7 @@ impl Objective {
                 bound,
             }
         };
-        let slower_ms = |metric: &str| {
+        let slower_ms = |metric: MetricRef<'_>| {
             let calm_ms = calm.mean(metric).unwrap_or(f64::INFINITY);
             let most_ms = SLOWER_MOST * calm_ms;
             // Two digits.
@@ -86,23 +86,23 @@ impl Objective {
         let bounds = if given.is_empty() {
             let most_ms = goal_ms(&calm.scenario).unwrap_or_else(|| slower_ms(usual));
             vec![
-                bound(ANSWERED, ">=", 1.0 - FAILED_MOST),
+                bound(ANSWERED.into(), ">=", 1.0 - FAILED_MOST),
                 bound(usual, "<=", most_ms),
             ]
         } else {
             given.to_vec()
         };
-        let limit = |metric: &str| {
+        let limit = |metric: MetricRef<'_>| {
             bounds
                 .iter()
-                .find(|own| own.metric == metric)
+                .find(|own| MetricRef::parse(&own.metric) == Some(metric))
                 .map(|b| b.bound)
         };
         let p99_ms = limit(usual).unwrap_or(f64::INFINITY);
         let limits = Limits {
-            failed_share: limit(ANSWERED).map_or(1.0, |answered| 1.0 - answered),
+            failed_share: limit(ANSWERED.into()).map_or(1.0, |answered| 1.0 - answered),
             // Over time, only whole answers are known.
-            p99_ns: limit(METRIC).map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
+            p99_ns: limit(METRIC.into()).map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
         };
         Self {
             bounds,
@@ -115,12 +115,15 @@ impl Objective {
 
     pub fn mark(&self, point: &Point) -> Mark {
         let holds = |bound: &Expectation| {
-            let spared = if bound.metric == ANSWERED {
+            let spared = if bound.metric == ANSWERED.name() {
                 doomed(point)
             } else {
                 0.0
             };
-            meets(bound, point.mean(&bound.metric).map(|mean| mean + spared))
+            meets(
+                bound,
+                assertions::mean(bound, point).map(|mean| mean + spared),
+            )
         };
         if !self.bounds.iter().all(holds) || self.is_sick && !point.is_steady() {
             Mark::Breaks
@@ -134,8 +137,9 @@ impl Objective {
     /// Whether more runs may change the mark: the interval of a metric has the bound in it. One run has no interval, so it must be
     /// further away.
     pub fn is_close(&self, point: &Point) -> bool {
-        self.bounds.iter().any(|Expectation { metric, bound, .. }| {
-            let (chance, bound) = if metric == ANSWERED {
+        self.bounds.iter().any(|expectation| {
+            let Expectation { metric, bound, .. } = expectation;
+            let (chance, bound) = if metric == ANSWERED.name() {
                 let doomed = doomed(point);
                 // How many of all requests draw an error is known well; how long checks take to notice an outage is not.
                 let drawn =
@@ -152,7 +156,7 @@ impl Objective {
             } else {
                 (CLOSE * bound.abs(), *bound)
             };
-            let estimate = point.estimate(metric);
+            let estimate = assertions::estimate(expectation, point);
             estimate.is_some_and(
                 |Interval {
                      mean, half_width, ..
@@ -167,7 +171,7 @@ impl Objective {
     pub fn is_as_good(&self, point: &Point, other: &Point, today: &Point) -> bool {
         let hurts = self.mark(today) == Mark::Breaks;
         self.bounds.iter().all(|bound| {
-            let is_answered = bound.metric == ANSWERED;
+            let is_answered = bound.metric == ANSWERED.name();
             let spared = |point: &Point| if is_answered { doomed(point) } else { 0.0 };
             let scale = if is_answered {
                 1.0 - bound.bound
@@ -175,7 +179,7 @@ impl Objective {
                 bound.bound.abs()
             };
             // Negative beyond the bound.
-            let room = |point: &Point| match point.mean(&bound.metric) {
+            let room = |point: &Point| match assertions::mean(bound, point) {
                 Some(mean) if meets(bound, Some(mean + spared(point))) => {
                     (mean + spared(point) - bound.bound).abs()
                 }
@@ -268,9 +272,11 @@ impl Objective {
                         bound,
                         ..
                     }: &Expectation| match &metric[..] {
-            ANSWERED => format!("at most {} of the requests fail", share(1.0 - bound)),
-            METRIC => format!("p99 at most {}", ms(*bound)),
-            first if first.strip_prefix("usual.").unwrap_or(first) == FIRST_TOKEN => {
+            name if name == ANSWERED.name() => {
+                format!("at most {} of the requests fail", share(1.0 - bound))
+            }
+            name if name == METRIC.name() => format!("p99 at most {}", ms(*bound)),
+            first if first.strip_prefix("usual.").unwrap_or(first) == FIRST_TOKEN.name() => {
                 format!("p99 to the first token at most {}", ms(*bound))
             }
             metric => format!("{metric} {comparison} {bound}"),

@@ -16,8 +16,8 @@ use super::fleet::Fleet;
 use super::judge::{Mark, Objective, Row, failed, figures, p99_ms, share};
 use super::reserve::{Curve, Reserve};
 use super::safety::Hazard;
-use crate::output::Failure;
-use crate::output::number::counted;
+use crate::error::CliError;
+use crate::format::number::counted;
 
 /// Runs where many are needed, and none alone decides, or where a run has enough requests,
 pub const ONE: u32 = 1;
@@ -39,7 +39,7 @@ pub const HELPS: f64 = 0.8;
 pub type Asking<'s> = Box<dyn FnMut(Vec<Point>) -> Vec<(Accident, &'s Change)> + 's>;
 
 /// Simulates scenarios, each with its name.
-pub type Simulate<'a> = dyn Fn(Vec<(String, Scenario)>) -> Result<Results, Failure> + 'a;
+pub type Simulate<'a> = dyn Fn(Vec<(String, Scenario)>) -> Result<Results, CliError> + 'a;
 
 #[derive(Default)]
 pub struct Drill {
@@ -91,7 +91,7 @@ pub fn as_it_is(
     fleet: &Fleet<'_>,
     accidents: &[Accident],
     objective: Option<&Objective>,
-) -> Result<(Objective, Vec<Row>), Failure> {
+) -> Result<(Objective, Vec<Row>), CliError> {
     let mut search = Search {
         fleet,
         objective: Objective::default(),
@@ -103,7 +103,7 @@ pub fn as_it_is(
 }
 
 /// The same of the first accidents, by one run of each.
-pub fn glance(fleet: &Fleet<'_>, count: usize) -> Result<(Objective, Vec<Row>), Failure> {
+pub fn glance(fleet: &Fleet<'_>, count: usize) -> Result<(Objective, Vec<Row>), CliError> {
     Search {
         fleet,
         objective: Objective::default(),
@@ -112,7 +112,7 @@ pub fn glance(fleet: &Fleet<'_>, count: usize) -> Result<(Objective, Vec<Row>), 
 }
 
 /// What hurts, and which lines help. `told` hears what is known before the end.
-pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
+pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, CliError> {
     let (objective, rows) = as_it_is(fleet, &fleet.accidents, None)?;
     let search = Search {
         fleet,
@@ -148,7 +148,7 @@ pub fn advice(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> 
 }
 
 /// The same, with how much the fleet stands, and what rests on guesses.
-pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, Failure> {
+pub fn drill(fleet: &Fleet<'_>, told: &dyn Fn(&str)) -> Result<Drill, CliError> {
     let mut drill = advice(fleet, told)?;
     let search = Search {
         fleet,
@@ -217,7 +217,7 @@ impl Search<'_> {
         &self,
         accidents: &[Accident],
         replications: u32,
-    ) -> Result<(Objective, Vec<Row>), Failure> {
+    ) -> Result<(Objective, Vec<Row>), CliError> {
         let today = std::slice::from_ref(&self.fleet.today);
         let points = self.points(accidents, today, replications)?;
         let objective = Objective::new(&self.fleet.scenario.objective, &points[0][0]);
@@ -234,7 +234,7 @@ impl Search<'_> {
         accidents: &[A],
         changes: &[Change],
         replications: u32,
-    ) -> Result<Vec<Vec<Point>>, Failure> {
+    ) -> Result<Vec<Vec<Point>>, CliError> {
         if accidents.is_empty() || changes.is_empty() {
             return Ok(vec![Vec::new(); accidents.len()]);
         }
@@ -255,7 +255,7 @@ impl Search<'_> {
         &self,
         runs: impl Iterator<Item = (&'c Accident, &'c Change)>,
         replications: u32,
-    ) -> Result<Vec<Point>, Failure> {
+    ) -> Result<Vec<Point>, CliError> {
         let scenario = |(accident, change): (&Accident, &Change)| {
             let scenario = self.fleet.scenario(accident, std::slice::from_ref(change));
             let mut scenario = scenario.map_err(|errors| {
@@ -275,7 +275,7 @@ impl Search<'_> {
     }
 
     /// Makes searches together: the few runs that one needs at a time leave cores idle.
-    fn side_by_side(&self, mut searches: Vec<Asking<'_>>) -> Result<(), Failure> {
+    fn side_by_side(&self, mut searches: Vec<Asking<'_>>) -> Result<(), CliError> {
         let mut asked: Vec<_> = searches
             .iter_mut()
             .map(|search| search(Vec::new()))
@@ -337,7 +337,7 @@ impl Search<'_> {
     }
 
     /// More runs where a few leave open whether the objective holds.
-    pub fn look_closer(&self, rows: &mut [Row], changes: &[Change]) -> Result<(), Failure> {
+    pub fn look_closer(&self, rows: &mut [Row], changes: &[Change]) -> Result<(), CliError> {
         for count in [
             REPLICATIONS,
             REPLICATIONS_IF_CLOSE / 2,

@@ -1,6 +1,7 @@
 //! What a drill says first: the worst accident and the line that helps, how much traffic the fleet carries, and how few servers do.
 
 use lbsim_import::proxy::edit::{Advice, Configured, Edit};
+use sim_core::report::MetricId;
 use sim_core::report::Point;
 
 use super::changes::{Change, Line, Placeholder, are_pods};
@@ -11,7 +12,7 @@ use super::reserve::Reserve;
 use super::search::{Drill, Help, is_slower};
 use super::text::{letter, refuted, verdict};
 use crate::comparison::{FIRST_TOKEN, usual};
-use crate::output::number::count;
+use crate::format::number::count;
 
 /// Of a system: its usual file, and what to do after FILE has changed.
 const RELOADS: [(&str, &str, &str); 6] = [
@@ -212,14 +213,14 @@ pub fn capital(text: &str) -> String {
 /// What clients notice: `every fourth request fails, 6 300 in all`.
 pub fn felt(drill: &Drill, point: &Point) -> String {
     let is_trouble = drill.objective.trouble_ns(point) > 0;
-    let lost = failed(point) * point.mean("arrived").unwrap_or(0.0);
+    let lost = failed(point) * point.mean(MetricId::Arrived).unwrap_or(0.0);
     let fail = (share(failed(point)) != share(0.0)).then(|| {
         let all = format!(", {} in all", count(two_digits(lost).round()));
         failing(failed(point)) + if is_trouble && lost >= 1.0 { &all } else { "" }
     });
     let slow = is_slower(drill.calm(), point).then(|| {
         let one = if fail.is_some() { "one" } else { "one request" };
-        let is_first = usual(&point.scenario).ends_with(FIRST_TOKEN);
+        let is_first = usual(&point.scenario).id == FIRST_TOKEN;
         let what = if is_first { " for its first token" } else { "" };
         format!(
             "{one} in 100 waits over {}{what} instead of {}",

@@ -4,9 +4,11 @@ use std::cmp::Ordering::{Equal, Greater, Less};
 use std::fmt::Write;
 
 use comfy_table::{LineStyle, Table, TableStyle};
+use lbsim_analysis::run::MIN_NOTABLE_CHANGE;
 use sim_core::base::time::seconds;
 use sim_core::config::{FRONT, FaultKind, PolicyConfig, Scenario};
 use sim_core::document::units::format_duration;
+use sim_core::report::MetricId;
 use sim_core::report::Point;
 
 use super::against::Difference;
@@ -18,10 +20,10 @@ use super::reserve::{Amount, Curve, Reserve};
 use super::safety::{Hazard, Risk};
 use super::search::{self, Drill, Help};
 use super::summary::{self, Step};
-use crate::answer::layers;
-use crate::answer::summary::{CHANGE_LEAST, moves};
 use crate::comparison::{FIRST_TOKEN, usual};
-use crate::output::number::{counted, rounded};
+use crate::format::number::{counted, rounded};
+use crate::text::run::describe_session_moves;
+use crate::text::tiers;
 
 /// Most accidents that are named.
 const NAMES_MAX: usize = 4;
@@ -301,7 +303,7 @@ pub fn legend(objective: &Objective, point: &Point) -> String {
     } else {
         " (twice that of the calm fleet; `[objective]` sets another)"
     };
-    let is_first = usual(&point.scenario).ends_with(FIRST_TOKEN);
+    let is_first = usual(&point.scenario).id == FIRST_TOKEN;
     let what = if is_first {
         "to the first token"
     } else {
@@ -499,7 +501,7 @@ fn changed(drill: &Drill, row: usize, policy: usize, sign: f64) -> String {
 pub fn causes(drill: &Drill) -> String {
     let mut causes: Vec<(String, Vec<&str>)> = Vec::new();
     for Row { accident, points } in drill.hurting() {
-        let why = layers::why(&points[0]);
+        let why = tiers::why(&points[0]);
         let why =
             why.unwrap_or_else(|| "some requests take longer than the objective allows".into());
         match causes.iter_mut().find(|(known, _)| *known == why) {
@@ -513,15 +515,15 @@ pub fn causes(drill: &Drill) -> String {
 
 /// What accidents do to sessions, and to what servers remember, with today's policy.
 pub fn forgotten(drill: &Drill) -> String {
-    let mean = |row: &Row, metric: &str| row.points[0].mean(metric);
-    let calm = |metric: &str| mean(&drill.rows[0], metric).unwrap_or(0.0);
-    let (moves_calm, hits) = (calm("moves_per_session"), calm("hit_share"));
+    let mean = |row: &Row, metric: MetricId| row.points[0].mean(metric);
+    let calm = |metric: MetricId| mean(&drill.rows[0], metric).unwrap_or(0.0);
+    let (moves_calm, hits) = (calm(MetricId::MovesPerSession), calm(MetricId::HitShare));
     let line = |row: &Row| {
         let scenario = &row.points[0].scenario;
-        let moved = mean(row, "moves_per_session").filter(|_| scenario.sticky.is_some());
-        let moved = moved.and_then(|moved| moves(moved - moves_calm));
-        let found = mean(row, "hit_share").unwrap_or(hits);
-        let found = (found <= hits - CHANGE_LEAST)
+        let moved = mean(row, MetricId::MovesPerSession).filter(|_| scenario.sticky.is_some());
+        let moved = moved.and_then(|moved| describe_session_moves(moved - moves_calm));
+        let found = mean(row, MetricId::HitShare).unwrap_or(hits);
+        let found = (found <= hits - MIN_NOTABLE_CHANGE)
             .then(|| format!("{} of the requests find what they need", share(found)));
         let restarts = |kind| matches!(kind, FaultKind::Restart { .. });
         let begins = scenario.sticky.is_some() && row.accident.kinds().any(restarts);
@@ -533,7 +535,7 @@ pub fn forgotten(drill: &Drill) -> String {
             .accident
             .kinds()
             .any(|kind| matches!(kind, FaultKind::Add { .. }));
-        let is_idle = adds && mean(row, "idle_servers").is_some_and(|idle| idle >= 1.0);
+        let is_idle = adds && mean(row, MetricId::IdleServers).is_some_and(|idle| idle >= 1.0);
         let idle = is_idle.then(|| {
             let helps = match row.points[0].config().plain() {
                 PolicyConfig::CacheAware(_) => {
@@ -611,7 +613,7 @@ pub fn reserves(drill: &Drill) -> String {
 /// `with 27: a server hangs: 1.2 % fail, p99 410 ms`
 pub(super) fn refuted((accident, Found { count, point }): &(String, Found)) -> String {
     let is_closed = point.scenario.workload.closed_loop.is_some();
-    let answers = point.mean("goodput_per_s").filter(|_| is_closed);
+    let answers = point.mean(MetricId::GoodputPerS).filter(|_| is_closed);
     let answers = answers
         .map(|own| format!(", {own:.0} answers/s"))
         .unwrap_or_default();

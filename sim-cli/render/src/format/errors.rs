@@ -7,7 +7,8 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use serde_json::{Value, json};
 use sim_core::config::{ConfigError, Origin};
 
-use super::{EXIT_BAD_INPUT, Failure, number};
+use super::number;
+use crate::error::{CliError, EXIT_BAD_INPUT};
 
 /// Width of the output [characters].
 const WIDTH: usize = 100;
@@ -16,13 +17,13 @@ const WIDTH: usize = 100;
 pub type Source<'a> = (&'a Path, &'a str);
 
 /// All errors of a `sweep` file and its `base`; for a scenario, both are the same file.
-pub fn failure(base: Source, sweep: Source, errors: &[ConfigError]) -> Failure {
+pub fn failure(base: Source, sweep: Source, errors: &[ConfigError]) -> CliError {
     let texts: String = errors
         .iter()
         .map(|error| render(base, sweep, error) + "\n\n")
         .collect();
     let count = number::counted(errors.len() as u64, "error");
-    Failure {
+    CliError {
         code: EXIT_BAD_INPUT,
         text: format!("{texts}{}: {count}\n", sweep.0.display()),
     }

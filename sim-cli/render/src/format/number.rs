@@ -1,5 +1,6 @@
 //! Numbers and durations as people read them.
 
+use lbsim_analysis::assertions::is_rounding_error;
 use sim_core::base::statistics::Interval;
 pub use sim_core::base::text::{counted, rounded};
 pub use sim_core::base::time::show as duration;
@@ -15,7 +16,7 @@ pub fn estimate(interval: &Interval, unit: &str) -> String {
     match half_width {
         _ if is_lower_bound && mean < 1e3 => format!("> {:.0} ms", mean.floor()),
         _ if is_lower_bound => format!("> {:.1} s", (mean / 100.0).floor() / 10.0),
-        Some(half_width) if !is_rounding(half_width, mean) => {
+        Some(half_width) if !is_rounding_error(half_width, mean) => {
             let decimals = decimals(half_width, 2);
             format!("{mean:.decimals$} ± {half_width:.decimals$}")
         }
@@ -27,11 +28,6 @@ pub fn estimate(interval: &Interval, unit: &str) -> String {
 /// The same, or `-` if it is unknown.
 pub fn if_known(interval: Option<Interval>, unit: &str) -> String {
     interval.map_or("-".to_owned(), |interval| estimate(&interval, unit))
-}
-
-/// Whether a difference between numbers as large as `value` is only a rounding error.
-pub fn is_rounding(difference: f64, value: f64) -> bool {
-    difference.abs() <= 1e-12 * value.abs()
 }
 
 /// Four significant digits. Integers are complete, and a share below 1 is never rounded to 1.
@@ -47,7 +43,7 @@ pub fn plain(value: f64, unit: &str) -> String {
 /// A share in percent, with as many decimals as show two digits of `difference`, another share.
 pub fn percent(share: f64, difference: f64) -> String {
     let percent = 100.0 * share;
-    let is_whole = percent.fract() == 0.0 || is_rounding(difference, 1.0);
+    let is_whole = percent.fract() == 0.0 || is_rounding_error(difference, 1.0);
     let decimals = if is_whole {
         0
     } else {

@@ -13,7 +13,7 @@ use sim_core::report::Point;
 
 use super::{MakeFilm, PAGE_MAX, PLAYER, STAGE, document, escape};
 use crate::drill::{Drill, Fleet, Help, Row, summary, text};
-use crate::output::number::{count, counted};
+use crate::format::number::{count, counted};
 
 /// Writes the page: whole, or not at all.
 pub fn write_drill(

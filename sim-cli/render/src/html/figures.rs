@@ -8,7 +8,7 @@ use sim_core::report::worst::Part;
 use super::subject::{SHOWN, Subject};
 use super::{Ordered, best_first};
 use crate::comparison::{Alternative, Comparison, POLICY};
-use crate::output::{chart, number};
+use crate::format::{chart, number};
 
 /// Further metrics are left out once a sweep has so many estimates: they would make the page too long.
 const ESTIMATES_MAX: usize = 10_000;
@@ -40,7 +40,7 @@ pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
     let most = (ESTIMATES_MAX / subject.results.points.len()).max(1);
     let metrics: Vec<&Metric> = subject.metrics.iter().copied().take(most).collect();
     let point = |keys: &[(String, String)], alternative: &Alternative<'_>| {
-        let estimate = |metric: &&Metric| alternative.point.estimate(metric.name);
+        let estimate = |metric: &&Metric| alternative.point.estimate(*metric);
         let estimates = metrics
             .iter()
             .map(|metric| estimate(metric).map(|e| (e.mean, e.half_width)));

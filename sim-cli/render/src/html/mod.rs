@@ -18,21 +18,22 @@ use bench_harness::folder::{points_csv, runs_csv};
 use sim_core::base::text::unique;
 use sim_core::base::time::show;
 use sim_core::config::Scenario;
+use sim_core::report::MetricId;
 use sim_core::report::Results;
 use sim_core::report::stability::FAILED_LEAST;
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 pub use self::drill::write_drill;
 use self::subject::Subject;
-use crate::answer::summary;
 use crate::comparison::{Alternative, Comparison, Judge, POLICY, Setting, compare, key, tabulate};
-use crate::output::Failure;
-use crate::output::number::{self, count, counted};
+use crate::error::CliError;
+use crate::format::number::{self, count, counted};
+use crate::text::run as summary;
 
 /// A policy that leaves so many more requests without an answer than the best cannot make up for it by latency.
 const UNANSWERED_MAX: f64 = 0.005;
 /// The share of requests with an answer.
-const ANSWERED: &str = "success_rate";
+const ANSWERED: MetricId = MetricId::SuccessRate;
 /// Longest table of numbers that becomes part of the page [bytes].
 const NUMBERS_MAX: usize = 300_000;
 
@@ -56,7 +57,7 @@ type Ordered<'c> = Vec<(&'c Alternative<'c>, &'static str)>;
 type Names<'c> = Vec<(&'c str, String)>;
 
 /// Checks, before anything is simulated, that the page can be written. It replaces other pages only.
-pub fn check(file: &Path) -> Result<(), Failure> {
+pub fn check(file: &Path) -> Result<(), CliError> {
     check_replaceable(file, START)?;
     let folder = file.parent().unwrap_or(Path::new(""));
     std::fs::create_dir_all(folder).map_err(failed("write", file))?;
@@ -231,7 +232,7 @@ fn figures(subject: &Subject<'_>, best: &Alternative<'_>) -> String {
     let answered = best
         .point
         .mean(ANSWERED)
-        .filter(|_| metric.name != ANSWERED);
+        .filter(|_| metric.name != ANSWERED.name());
     let failed = answered
         .map(|answered| 1.0 - answered)
         .filter(|failed| *failed > FAILED_LEAST);

@@ -7,7 +7,7 @@ use sim_core::report::Metric;
 use super::subject::Subject;
 use super::{Ordered, escape};
 use crate::comparison::Alternative;
-use crate::output::number;
+use crate::format::number;
 
 /// Further rows are folded.
 const ROWS_MAX: usize = 10;
@@ -25,7 +25,7 @@ pub fn table(subject: &Subject<'_>, ordered: &Ordered<'_>, by: &str) -> String {
     let row = |(alternative, class): &(&Alternative<'_>, &str)| {
         let (name, verdict) = (&alternative.name, alternative.point.verdict_word());
         let cells = columns.iter().map(|metric| {
-            let estimate = alternative.point.estimate(metric.name);
+            let estimate = alternative.point.estimate(*metric);
             let text = estimate.map(|estimate| value(subject, metric, estimate));
             let [mean, half_width] = text.unwrap_or_default().map(|text| escape(&text));
             format!("<td>{mean}<small>{half_width}</small></td>")

@@ -3,7 +3,7 @@
 use super::subject::Subject;
 use super::{ANSWERED, Names, escape, short};
 use crate::comparison::{Comparison, Setting};
-use crate::output::number;
+use crate::format::number;
 
 /// Most rows and columns; the others are in the numbers.
 const ROWS_MAX: usize = 40;

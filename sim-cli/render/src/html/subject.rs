@@ -2,15 +2,20 @@
 
 use sim_core::base::time::MILLISECOND;
 use sim_core::config::Scenario;
-use sim_core::report::{Metric, Point, Results, metric};
+use sim_core::report::MetricId;
+use sim_core::report::{Metric, Point, Results};
 
 use crate::comparison::Judge;
 
 /// Metrics of every report, besides the judge.
-pub const SHOWN: [&str; 3] = ["success_rate", "latency_ms_p99", "latency_ms_p50"];
+pub const SHOWN: [MetricId; 3] = [
+    MetricId::SuccessRate,
+    MetricId::LatencyMsP99,
+    MetricId::LatencyMsP50,
+];
 
 /// And of those about a fleet in zones.
-const OF_ZONES: [&str; 2] = ["cross_zone_share", "zone_utilisation_max"];
+const OF_ZONES: [MetricId; 2] = [MetricId::CrossZoneShare, MetricId::ZoneUtilizationMax];
 
 pub struct Subject<'r> {
     pub results: &'r Results,
@@ -48,7 +53,7 @@ impl<'r> Subject<'r> {
         SHOWN
             .into_iter()
             .chain(of_zones)
-            .filter_map(metric)
+            .map(MetricId::metric)
             .collect()
     }
 

@@ -1,19 +1,19 @@
 //! The results of a run for programs.
 
 use bench_harness::json::point_json;
+use lbsim_analysis::assertions::{self, Assertion};
 use lbsim_import::trace::SkippedLines;
 use serde_json::{Map, Value, json};
 use sim_core::base::time::seconds;
 use sim_core::config::Scenario;
 use sim_core::report::Results;
 
-use super::expect::{self, Check};
-use super::summary;
 use crate::comparison::judge_of;
+use crate::text::run as summary;
 
 /// What `lbsim run --json` prints, and the sentence with which the summary begins.
 pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
-    let mut object = result_json(results, &expect::check(results), skipped);
+    let mut object = result_json(results, &assertions::evaluate(results), skipped);
     object["text"] = summary::answer(results, judge_of(results, &[]))
         .trim_end()
         .into();
@@ -21,7 +21,7 @@ pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
 }
 
 /// `verdict` and `metrics` are those of the first policy.
-pub fn result_json(results: &Results, checks: &[Check], skipped: &[SkippedLines]) -> Value {
+pub fn result_json(results: &Results, checks: &[Assertion], skipped: &[SkippedLines]) -> Value {
     let asked = results.reported();
     let policies = results
         .points

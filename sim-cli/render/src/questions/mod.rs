@@ -11,7 +11,7 @@ use serde::Deserialize;
 use sim_core::config::{ConfigError, Scenario};
 use sim_core::document::tables::built_in;
 
-use crate::output::number::rounded;
+use crate::format::number::rounded;
 
 /// A scenario file from a name, the answers, and the rate of requests [1/s] once it is known; or what is wrong.
 type ToFile<const N: usize> = fn(&str, &[String; N], Option<f64>) -> Result<String, String>;

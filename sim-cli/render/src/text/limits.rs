@@ -7,10 +7,11 @@ use serde::Deserialize;
 use sim_core::base::time::seconds;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::document::tables::built_in;
+use sim_core::report::MetricId;
 use sim_core::report::{Point, Results};
 use toml::Value;
 
-use crate::output::{listed, number};
+use crate::format::{listed, number};
 
 /// Share of the run without a request at its end that is no chance.
 const SILENCE_LEAST: f64 = 0.05;
@@ -43,7 +44,11 @@ pub fn text(results: &Results, skipped: &[SkippedLines]) -> String {
         keys,
     } in &built_in(include_str!("limits.toml"), "limit")
     {
-        let mean = |point: &Point| point.mean(metric).unwrap_or(0.0);
+        let mean = |point: &Point| {
+            point
+                .mean(MetricId::from_name(metric).expect("a metric"))
+                .unwrap_or(0.0)
+        };
         let most = points.iter().map(mean).fold(0.0, f64::max);
         if most > 0.0 {
             let affected = points.iter().filter(|point| mean(point) > 0.0);

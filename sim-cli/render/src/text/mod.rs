@@ -1,8 +1,7 @@
-//! Results and scenarios as sentences.
+//! Describes scenarios, results and conclusions in English, for the terminal.
 
-pub mod expect; // checks of the results of a run
-pub mod fleet; // what a scenario simulates
-pub mod json; // for programs
-pub mod layers; // fleets behind fleets
-mod limits; // what a run refused or cut off, and why
-pub mod summary; // the summary of a run
+pub mod assertions;
+mod limits;
+pub mod run;
+pub mod scenario;
+pub mod tiers;

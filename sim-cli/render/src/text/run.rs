@@ -5,31 +5,31 @@ use std::ops::Range;
 
 use bench_harness::sweep::replications::Replications;
 use comfy_table::{LineStyle, Table, TableStyle};
+use lbsim_analysis::assertions::Assertion;
+use lbsim_analysis::run::MIN_NOTABLE_CHANGE;
 use lbsim_import::trace::SkippedLines;
 use sim_core::base::statistics::Interval;
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario, TraceConfig};
 use sim_core::model::result::RunResult;
+use sim_core::report::MetricId;
 use sim_core::report::columns::{self, ZoneFigures};
 use sim_core::report::stability::BUSY;
 use sim_core::report::worst::{Worst, worst};
-use sim_core::report::{METRICS, Metric, Point, Results, needs_steady_state};
+use sim_core::report::{METRICS, Metric, Point, Results};
 
-use super::expect::Check;
-use super::{fleet, layers, limits};
+use super::{assertions, limits, scenario as fleet, tiers};
 use crate::comparison::{Judge, LATE_MOST, POLICY, compare};
-use crate::output::{self, chart, metrics, number};
+use crate::format::{self, chart, metrics, number};
 
 /// Stands after comparisons without faults: in an outage the worst may be best.
 pub const CALM: &str = "all this holds while nothing breaks: `lbsim drill` tries what may\n";
-/// Smaller changes of where sessions are, and of what is remembered, are not worth a line.
-pub const CHANGE_LEAST: f64 = 0.01;
 /// Most zones that have rows of their own.
 const ZONES_MAX: usize = 6;
 
 /// What follows the answer: what was simulated, and the figures. `named` are the metrics that the user asks for.
 pub fn text(
     results: &Results,
-    checks: &[Check],
+    checks: &[Assertion],
     skipped: &[SkippedLines],
     named: &[&'static Metric],
     all: bool,
@@ -45,7 +45,7 @@ pub fn text(
     let largest = |metric: &Metric| {
         points
             .iter()
-            .filter_map(|p| p.mean(metric.name))
+            .filter_map(|p| p.mean(metric))
             .reduce(f64::max)
     };
     let shown = match named {
@@ -62,7 +62,7 @@ pub fn text(
         "\n{}",
         table(points, &shown, zones(results)).trim_fmt()
     );
-    text += &layers::table(results);
+    text += &tiers::table(results);
     if results.replications() > 1 {
         text.push_str("± is the half-width of the 95 % confidence interval of the mean.\n");
     }
@@ -86,7 +86,7 @@ pub fn text(
     }
     text + &checks
         .iter()
-        .map(|check| format!("  {check}"))
+        .map(|check| format!("  {}\n", assertions::describe(check)))
         .collect::<Vec<_>>()
         .concat()
 }
@@ -143,7 +143,7 @@ fn idle(results: &Results) -> String {
     let idle = |point: &Point| {
         let is_meant = point.scenario.workload.tokens.is_some() && point.config().needs().keys;
         let idle = point
-            .mean("idle_servers")
+            .mean(MetricId::IdleServers)
             .filter(|idle| is_meant && *idle >= 1.0)?;
         Some(format!("{idle:.0} under {}", point.policy))
     };
@@ -170,7 +170,7 @@ fn one(policy: &Point, judge: &Metric) -> String {
     }
     if let Some(Interval {
         mean, half_width, ..
-    }) = policy.estimate("success_rate")
+    }) = policy.estimate(MetricId::SuccessRate)
     {
         let error = half_width.filter(|half| *half > 0.0).unwrap_or(1.0 - mean);
         let _ = write!(
@@ -179,7 +179,7 @@ fn one(policy: &Point, judge: &Metric) -> String {
             number::percent(mean, error)
         );
     }
-    if let Some(estimate) = policy.estimate(judge.name) {
+    if let Some(estimate) = policy.estimate(judge) {
         let unit = if judge.unit == "ms" && !estimate.is_lower_bound {
             " ms"
         } else {
@@ -199,7 +199,11 @@ fn one(policy: &Point, judge: &Metric) -> String {
 fn sessions(results: &Results) -> String {
     let line = |point: &Point| {
         let is_sticky = point.scenario.sticky.is_some();
-        let moved = moves(point.mean("moves_per_session").filter(|_| is_sticky)?)?;
+        let moved = describe_session_moves(
+            point
+                .mean(MetricId::MovesPerSession)
+                .filter(|_| is_sticky)?,
+        )?;
         Some(format!(
             "{}: {moved}; what the old one kept, such as a cart, is lost\n",
             point.policy
@@ -209,8 +213,8 @@ fn sessions(results: &Results) -> String {
 }
 
 /// In words, how often a session came to another server; `None`: hardly ever.
-pub fn moves(per_session: f64) -> Option<String> {
-    (per_session >= CHANGE_LEAST).then(|| {
+pub fn describe_session_moves(per_session: f64) -> Option<String> {
+    (per_session >= MIN_NOTABLE_CHANGE).then(|| {
         if per_session < 1.0 {
             let share = number::percent(per_session, per_session);
             format!("{share} of the sessions come to another server")
@@ -224,9 +228,13 @@ pub fn moves(per_session: f64) -> Option<String> {
 fn scaling(results: &Results) -> String {
     let line = |point: &Point| {
         let (scenario, mean) = (&point.scenario, |name| point.mean(name));
-        let (most, short_s) = (mean("servers_max")?, mean("short_of_servers_s")?);
+        let (most, short_s) = (
+            mean(MetricId::ServersMax)?,
+            mean(MetricId::ShortOfServersS)?,
+        );
         let (label, servers) = (&point.policy, number::count(most));
-        let has_full_zone = mean("zone_utilisation_max").is_some_and(|busiest| busiest > BUSY);
+        let has_full_zone =
+            mean(MetricId::ZoneUtilizationMax).is_some_and(|busiest| busiest > BUSY);
         let text = if has_full_zone && short_s == 0.0 {
             format!(
                 "adds no servers to a full zone: it knows only the mean of all ({servers} at most)"
@@ -261,7 +269,7 @@ fn measured(results: &Results) -> String {
         return String::new();
     };
     let simulated = results.points.iter().filter_map(|point| {
-        let p99_ms = point.mean("latency_ms_p99")?;
+        let p99_ms = point.mean(MetricId::LatencyMsP99)?;
         Some(format!(
             "{} {}",
             point.policy,
@@ -279,7 +287,7 @@ fn measured(results: &Results) -> String {
 /// When and why each policy does badly, and what helps.
 fn causes(results: &Results) -> String {
     let line = |point: &Point| {
-        let broken = layers::broken(point);
+        let broken = tiers::broken(point);
         let runs: Vec<&RunResult> = point.details().collect();
         let worst = worst(&point.scenario, &runs).filter(|_| broken.is_none());
         let time = worst.as_ref().map(
@@ -374,8 +382,8 @@ fn unfinished_restart(scenario: &Scenario) -> Option<String> {
 /// room for chance and for the ends of the measurement window.
 fn littles_law(point: &Point) -> Option<String> {
     let scenario = &point.scenario;
-    let ratio = point.mean("little_ratio")?;
-    let in_system_ms = point.mean("wait_ms_mean")? + point.mean("service_ms_mean")?;
+    let ratio = point.mean(MetricId::LittleRatio)?;
+    let in_system_ms = point.mean(MetricId::WaitMsMean)? + point.mean(MetricId::ServiceMsMean)?;
     let window = scenario.window();
     let window_ms = (window.end - window.start) as f64 / 1e6;
     let served: u64 = point.details().map(|run| run.served).sum();
@@ -407,10 +415,15 @@ fn littles_law(point: &Point) -> Option<String> {
 
 /// Rows about the first zones: a name, and a cell for each policy.
 fn zones(results: &Results) -> Vec<Vec<String>> {
-    let row = |name: String, unit: &str, zone: usize, get: fn(&ZoneFigures) -> Option<f64>| {
+    let row = |name: String, id: MetricId, zone: usize, get: fn(&ZoneFigures) -> Option<f64>| {
         let cell = |point: &Point| {
             let figure = |run: &RunResult| get(&columns::zones(&point.scenario, run)[zone]);
-            cell(point, &name, unit, point.estimate_of(figure).as_ref())
+            cell(
+                point,
+                id,
+                id.metric().unit,
+                point.estimate_of(figure).as_ref(),
+            )
         };
         let cells: Vec<String> = results.points.iter().map(cell).collect();
         std::iter::once(name).chain(cells).collect()
@@ -422,12 +435,18 @@ fn zones(results: &Results) -> Vec<Vec<String>> {
         .enumerate()
         .flat_map(|(zone, name)| {
             [
-                row(format!("utilisation in {name}"), "share", zone, |figures| {
-                    figures.utilisation
-                }),
-                row(format!("latency_ms_mean in {name}"), "ms", zone, |f| {
-                    f.latency_ms_mean
-                }),
+                row(
+                    format!("utilisation in {name}"),
+                    MetricId::Utilization,
+                    zone,
+                    |figures| figures.utilisation,
+                ),
+                row(
+                    format!("latency_ms_mean in {name}"),
+                    MetricId::LatencyMsMean,
+                    zone,
+                    |f| f.latency_ms_mean,
+                ),
             ]
         });
     rows.collect()
@@ -439,25 +458,30 @@ fn table(points: &[Point], shown: &[&Metric], zones: Vec<Vec<String>>) -> Table 
             .chain(points.iter().map(cell))
             .collect::<Vec<_>>()
     };
-    let figures = shown.iter().map(|Metric { name, unit, .. }| {
-        row(name, &|policy| {
-            cell(policy, name, unit, policy.estimate(name).as_ref())
+    let figures = shown.iter().map(|&metric| {
+        row(metric.name, &|policy| {
+            cell(
+                policy,
+                metric.id,
+                metric.unit,
+                policy.estimate(metric).as_ref(),
+            )
         })
     });
     let rows = [row("verdict", &Point::status)]
         .into_iter()
         .chain(figures)
         .chain(zones);
-    let mut table = output::table(rows, 1..usize::MAX);
+    let mut table = format::table(rows, 1..usize::MAX);
     table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
     table.set_header(row("", &|point| point.policy.clone()));
     table
 }
 
-fn cell(point: &Point, name: &str, unit: &str, estimate: Option<&Interval>) -> String {
+fn cell(point: &Point, id: MetricId, unit: &str, estimate: Option<&Interval>) -> String {
     match estimate {
         None => "-".to_owned(),
-        Some(estimate) if !point.is_steady() && needs_steady_state(name) => {
+        Some(estimate) if !point.is_steady() && id.needs_steady_state() => {
             let mean = Interval {
                 half_width: None,
                 ..*estimate

@@ -8,8 +8,8 @@ use sim_core::document::one_of::Alternatives;
 use sim_core::model::distribution::ServiceDistribution;
 use sim_core::report::memory;
 
-use super::layers;
-use crate::output::number::{counted, duration, rounded};
+use super::tiers;
+use crate::format::number::{counted, duration, rounded};
 
 /// A peak that exceeds the mean by so much of the capacity is worth a word.
 const PEAK_LEAST: f64 = 0.01;
@@ -132,7 +132,7 @@ pub fn summary(scenario: &Scenario) -> String {
                 .enumerate()
                 .flat_map(|(i, g)| group(scenario, i, g))
         ),
-        block("zones", zones(scenario)) + &block("behind", layers::loads(scenario)),
+        block("zones", zones(scenario)) + &block("behind", tiers::loads(scenario)),
         block("requests", scenario.requests.iter().map(kind))
             + &if has_own {
                 attempts(scenario)
@@ -148,7 +148,7 @@ pub fn summary(scenario: &Scenario) -> String {
         (0..scenario.policies.len())
             .filter_map(|policy| system(scenario, policy))
             .collect::<String>(),
-        block("faults", layers::faults(scenario)),
+        block("faults", tiers::faults(scenario)),
         block("", without_effect(scenario)),
         block("sessions", sessions(scenario)),
         block(

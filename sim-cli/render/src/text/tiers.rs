@@ -10,11 +10,11 @@ use sim_core::config::{
 };
 use sim_core::document::toml_tree::name;
 use sim_core::model::failure::FailureKind;
-use sim_core::report::metric;
+use sim_core::report::MetricId;
 use sim_core::report::results::{Point, Results};
 use sim_core::report::worst::worst;
 
-use crate::output::{self, listed, number};
+use crate::format::{self, listed, number};
 
 /// Retries make no storm if a fleet gets so many times the requests that it would get without them.
 const FEW: f64 = 1.5;
@@ -161,10 +161,11 @@ impl Layer {
         if point.scenario.behind.is_empty() {
             return Vec::new();
         }
-        let asked = point.mean("arrived").unwrap_or(0.0);
+        let asked = point.mean(MetricId::Arrived).unwrap_or(0.0);
         let layer = |name: &str, caller, point: Point| {
             let count = |metric| point.mean(metric).unwrap_or(0.0);
-            let attempts = count("arrived") * count("amplification") / asked.max(1.0);
+            let attempts =
+                count(MetricId::Arrived) * count(MetricId::Amplification) / asked.max(1.0);
             Self {
                 name: name.to_owned(),
                 caller,
@@ -180,14 +181,14 @@ impl Layer {
     }
 
     /// Whether most requests that fail do so in this way.
-    fn fails_by(&self, outcome: &str) -> bool {
+    fn fails_by(&self, outcome: MetricId) -> bool {
         let mean = |metric| self.point.mean(metric).unwrap_or(0.0);
-        mean(outcome) > HALF * (1.0 - mean("success_rate")) * mean("arrived")
+        mean(outcome) > HALF * (1.0 - mean(MetricId::SuccessRate)) * mean(MetricId::Arrived)
     }
 
     fn retries(&self) -> bool {
         self.point
-            .mean("amplification")
+            .mean(MetricId::Amplification)
             .is_some_and(|attempts| attempts > RETRIES)
     }
 
@@ -231,7 +232,7 @@ pub fn broken(point: &Point) -> Option<String> {
         .or_else(|| waiting(&layers, number))
         .or_else(|| {
             let fleet = &point.scenario.behind[number.checked_sub(1)?];
-            crowd(&point.scenario, fleet).filter(|_| layer.fails_by("full"))
+            crowd(&point.scenario, fleet).filter(|_| layer.fails_by(MetricId::Full))
         })
         .or_else(|| own(&layer.point))?;
     Some(format!("it breaks in `{}`: {why}", layer.name))
@@ -247,7 +248,7 @@ fn pool(layer: &Layer) -> Option<String> {
         .iter()
         .filter_map(|group| group.conduct.calls.as_ref());
     let CallsConfig { fleet, limit, .. } = calls.find(|c| c.when_full == WhenBusy::Fail)?;
-    (layer.fails_by("failed") && !faults.iter().any(is_error)).then_some(())?;
+    (layer.fails_by(MetricId::Failed) && !faults.iter().any(is_error)).then_some(())?;
     Some(format!(
         "its servers have {} calls to `{fleet}` under way at most, and others fail at once: a higher `calls.limit` helps, or \
          `when_full = \"wait\"`",
@@ -311,11 +312,11 @@ fn waiting(layers: &[Layer], number: usize) -> Option<String> {
         .as_ref()
         .map_or(0.0, |calls| calls.each * calls.latency_ns);
     let (held_ns, work_ns) = (
-        mean("service_ms_mean") * MILLISECOND as f64,
+        mean(MetricId::ServiceMsMean) * MILLISECOND as f64,
         service.mean_ns() / speed,
     );
     let other = layers.iter().find(|other| other.caller == Some(number))?;
-    (own.fails_by("full") && HALF * held_ns > work_ns + usual_ns).then(|| {
+    (own.fails_by(MetricId::Full) && HALF * held_ns > work_ns + usual_ns).then(|| {
         format!(
             "its servers are full of requests that wait for `{}`, {} on the mean: more of them ask it for even more at once",
             other.name,
@@ -331,13 +332,13 @@ fn haste(layers: &[Layer], number: usize) -> Option<String> {
     layers.iter().filter(|other| other.caller == Some(number)).find_map(|other| {
         let name = &other.name;
         // One server of many hangs: few requests are retried.
-        let has_retried = other.point.mean("retried_total").is_some_and(|retried| retried > 0.0);
+        let has_retried = other.point.mean(MetricId::RetriedTotal).is_some_and(|retried| retried > 0.0);
         if has_retried && other.patience_ns().is_some_and(|ns| own_ns <= ns) {
             return Some(format!(
                 "it gives up after {own}, before `{name}` has the answer of another server: wait longer here, or less there"
             ));
         }
-        let p99_ms = other.point.mean("latency_ms_p99")?;
+        let p99_ms = other.point.mean(MetricId::LatencyMsP99)?;
         let p99 = number::rounded(p99_ms * MILLISECOND as f64);
         (p99_ms * MILLISECOND as f64 >= own_ns as f64).then(|| {
             format!("it gives up after {own}, and `{name}` needs {p99} for one answer in a hundred")
@@ -347,8 +348,12 @@ fn haste(layers: &[Layer], number: usize) -> Option<String> {
 
 /// A row for each fleet, under each policy.
 pub fn table(results: &Results) -> String {
-    let shown =
-        ["success_rate", "latency_ms_p99", "utilisation"].map(|name| metric(name).expect(name));
+    let shown = [
+        MetricId::SuccessRate,
+        MetricId::LatencyMsP99,
+        MetricId::Utilization,
+    ]
+    .map(MetricId::metric);
     let mut text = String::new();
     for point in results
         .points
@@ -368,11 +373,11 @@ pub fn table(results: &Results) -> String {
                         ..point.estimate(name)?
                     })
                 };
-                let cells = shown.map(|metric| number::if_known(mean(metric.name), metric.unit));
+                let cells = shown.map(|metric| number::if_known(mean(metric), metric.unit));
                 [name, format!("{attempts:.2}")].into_iter().chain(cells)
             },
         );
-        let mut table = output::table(rows, 1..usize::MAX);
+        let mut table = format::table(rows, 1..usize::MAX);
         let header = [&*point.policy, "attempts a request"].into_iter();
         table.set_header(header.chain(shown.map(|metric| metric.name)));
         text.extend(["\n", &table.trim_fmt(), "\n"]);

@@ -12,8 +12,8 @@ use bench_harness::sweep::replications::Shard;
 use bench_harness::{folder, memory};
 use lbsim_analysis::scenario::read;
 use lbsim_render::comparison::judge_of;
+use lbsim_render::error::CliError;
 use lbsim_render::html;
-use lbsim_render::output::Failure;
 use serde_json::{Map, json};
 use sim_core::config::TraceConfig;
 
@@ -21,7 +21,7 @@ use self::args::SweepArgs;
 use crate::simulate::{failed, planned_sweep, simulate};
 use crate::terminal::{self, say};
 
-pub fn sweep(args: &SweepArgs) -> Result<ExitCode, Failure> {
+pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
     let SweepArgs {
         file, json, quiet, ..
     } = args;

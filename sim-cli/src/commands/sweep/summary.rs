@@ -8,9 +8,10 @@ use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
 use comfy_table::Table;
 use lbsim_render::comparison::{METRIC, POLICY, compare, judge_of, key};
-use lbsim_render::output::{metrics, number, table};
+use lbsim_render::format::{metrics, number, table};
 use serde_json::{Map, Value, json};
-use sim_core::report::{Metric, Point, Results, metric};
+use sim_core::report::MetricId;
+use sim_core::report::{Metric, Point, Results};
 
 use crate::terminal::say;
 
@@ -21,7 +22,7 @@ const ROWS_MAX: usize = 48;
 /// Most settings whose best policy is named.
 const SETTINGS_MAX: usize = 12;
 /// Metrics shown unless the sweep file names its own, before those that are about the scenario.
-const DEFAULT: [&str; 3] = [METRIC, "success_rate", "latency_ms_mean"];
+const DEFAULT: [MetricId; 3] = [METRIC, MetricId::SuccessRate, MetricId::LatencyMsMean];
 /// Widest table where no terminal says how much room there is [characters].
 const WIDTH: usize = 120;
 const FAILURES_MAX: usize = 5;
@@ -51,11 +52,7 @@ fn metrics(results: &Results) -> Vec<&'static Metric> {
         .iter()
         .take(1)
         .flat_map(|p| metrics::of_features(&p.scenario));
-    DEFAULT
-        .iter()
-        .filter_map(|name| metric(name))
-        .chain(about)
-        .collect()
+    DEFAULT.iter().map(|id| id.metric()).chain(about).collect()
 }
 
 /// A value of an axis as the table shows it: its number if it is long.
@@ -157,7 +154,7 @@ fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
             .map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
         let figures = metrics
             .iter()
-            .map(|m| number::if_known(point.estimate(m.name), m.unit));
+            .map(|m| number::if_known(point.estimate(*m), m.unit));
         row.chain([point.policy.clone()])
             .chain(figures)
             .chain([remark(point)])

@@ -10,8 +10,8 @@ use lbsim_render::drill::summary::{self, capital, felt};
 use lbsim_render::drill::{
     self, Change, Drill, Fleet, Help, Row, failed, glance, p99, share, text,
 };
-use lbsim_render::output::Failure;
-use lbsim_render::output::number::counted;
+use lbsim_render::error::CliError;
+use lbsim_render::format::number::counted;
 
 /// Keys of a scenario that an accident leaves no room for: other words for its policies, other faults, and bounds that may be on
 /// policies that are not shown.
@@ -53,7 +53,7 @@ fn careful(Help { change, costs, .. }: &Help) -> String {
 
 impl Drilled<'_> {
     /// Each step uses the runs of those before it.
-    pub fn tell(&self, told: &dyn Fn(Value) -> Result<(), Failure>) -> Result<(), Failure> {
+    pub fn tell(&self, told: &dyn Fn(Value) -> Result<(), CliError>) -> Result<(), CliError> {
         let Self { fleet, .. } = self;
         let all = fleet.accidents.len();
         let step = ((REQUESTS / fleet.requests) as usize).max(ACCIDENTS_LEAST);

@@ -27,9 +27,9 @@ use self::edit::Edit;
 pub use self::session::Session;
 use self::session::{START, samples};
 use lbsim_analysis::scenario::{Overrides, has_any};
-use lbsim_render::answer;
 use lbsim_render::drill::Fleet;
-use lbsim_render::output::{EXIT_TEMPORARY, Failure, errors};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::format::errors;
 use lbsim_render::questions::{self, FORM, OF_TODAY, Question};
 
 const ENDED: &str = "a newer request has ended this one";
@@ -278,7 +278,7 @@ impl Session {
             .map_err(wrong)?;
         let traces = |config: &TraceConfig| self.trace(config);
         let results = Task::whole(&plan, executor, &traces).results();
-        Ok(answer::json::json(
+        Ok(lbsim_render::json::run::json(
             &finished(results)?,
             &self.traces.skipped(),
         ))
@@ -316,7 +316,7 @@ impl Session {
                     ..task
                 }
                 .shared(&exchange)?;
-                results.ok_or_else(|| Failure::new(EXIT_TEMPORARY, &ENDED))
+                results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &ENDED))
             };
             let fleet = &match Fleet::new(&toml, &[], &read, &simulate) {
                 Ok(fleet) => fleet,
@@ -331,7 +331,7 @@ impl Session {
                 file,
             }
             .tell(&told)
-            .or_else(|Failure { text, .. }| {
+            .or_else(|CliError { text, .. }| {
                 let text = strip_str(&text).to_string();
                 write(
                     &refusal(422, text.trim().trim_start_matches("error: "))

@@ -13,6 +13,7 @@ pub mod tables; // columns that describe rows
 mod tests;
 mod zones; // what each zone did
 
+use std::fmt;
 use std::iter::Sum;
 
 use crate::base::statistics::ranking::Direction;
@@ -22,7 +23,7 @@ use crate::config::{PolicyConfig, Scenario, ServerGroup};
 use crate::model::result::{Bin, RunResult, ServerResult};
 
 pub use parts::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};
-pub use runs::METRICS;
+pub use runs::{METRICS, MetricId};
 pub use zones::{ZoneFigures, zones};
 
 /// Size of a heartbeat [bytes]: server id 4, incarnation 4, sequence 8, time sent 8, active 4,
@@ -40,43 +41,215 @@ const fn key(name: &'static str, meaning: &'static str) -> Key {
     Key { name, meaning }
 }
 
+/// A metric of a whole run, which is a column of `runs.csv`.
 #[derive(Clone, Copy, Debug)]
-pub struct Column<Get> {
+pub struct Metric {
+    /// Identifies what is measured.
+    pub id: MetricId,
+    /// The dependency or request kind that is measured, or `None` for the front tier.
+    pub scope: Option<&'static str>,
+    /// The name that users type and see, including the scope: `database.utilisation`.
     pub name: &'static str,
+    /// The unit that users see, such as `ms` or `share`.
     pub unit: &'static str,
+    /// The description that users see.
     pub meaning: &'static str,
-    /// Which of two values is better; `None` if other metrics decide that.
+    /// Whether higher or lower values are better, or `None` if the metric cannot rank policies.
     pub better: Option<Direction>,
-    pub get: Get,
+    /// Computes the value for a run. Returns `None` if it is unknown.
+    pub get: fn(&Scenario, &RunResult) -> Option<f64>,
 }
 
-/// A metric of a whole run: a column of `runs.csv`.
-pub type Metric = Column<fn(&Scenario, &RunResult) -> Option<f64>>;
+impl MetricId {
+    /// Returns the metric with this name, which must not have a scope.
+    pub fn from_name(name: &str) -> Option<Self> {
+        let metric = METRICS.iter().find(|metric| metric.name == name)?;
+        Some(metric.id)
+    }
 
-/// A metric of a part of a run (a server, a node, an interval) with this index; `None` if there is none.
-pub type PartColumn = Column<fn(&Scenario, &RunResult, usize) -> Option<f64>>;
+    /// Returns the definition of the metric.
+    pub fn metric(self) -> &'static Metric {
+        &METRICS[self as usize]
+    }
 
-/// Declares a table of columns. `(s, r, i) { let ... }` are the names that the expressions use. A column
-/// has a meaning, a name, a unit, the better one of two values (`less` or `more`), and an expression.
-macro_rules! columns {
+    /// Returns the name that users type and see.
+    pub fn name(self) -> &'static str {
+        self.metric().name
+    }
+
+    /// Returns whether this is the mean, a percentile or the maximum of the request latency.
+    pub fn is_latency(self) -> bool {
+        matches!(self, Self::LatencyMsMean | Self::LatencyMsMax) || self.is_latency_percentile()
+    }
+
+    /// Returns whether this is a percentile of the request latency.
+    pub fn is_latency_percentile(self) -> bool {
+        matches!(
+            self,
+            Self::LatencyMsP50
+                | Self::LatencyMsP90
+                | Self::LatencyMsP99
+                | Self::LatencyMsP999
+                | Self::LatencyMsP9999
+        )
+    }
+
+    /// Returns whether this is a percentile of the time to the first token.
+    pub fn is_time_to_first_token(self) -> bool {
+        matches!(
+            self,
+            Self::FirstTokenMsP50 | Self::FirstTokenMsP90 | Self::FirstTokenMsP99
+        )
+    }
+
+    /// Returns whether the value depends on the length of a run that has no steady state.
+    pub fn needs_steady_state(self) -> bool {
+        self.is_latency()
+            || matches!(
+                self,
+                Self::ZoneLatencyMsMax | Self::WaitMsMean | Self::BalancerWaitMsMean
+            )
+    }
+
+    /// Refers to this metric in the dependency or request kind named `scope`.
+    pub const fn in_scope(self, scope: &str) -> MetricRef<'_> {
+        MetricRef {
+            id: self,
+            scope: Some(scope),
+        }
+    }
+}
+
+/// Refers to a metric of the front tier, of a dependency or of a request kind.
+///
+/// Lookups such as [`Point::mean`](super::Point::mean) accept anything that converts to it: a
+/// [`MetricId`] or a [`&Metric`](Metric). It displays as the name that users type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MetricRef<'a> {
+    /// Identifies what is measured.
+    pub id: MetricId,
+    /// The dependency or request kind that is measured, or `None` for the front tier.
+    pub scope: Option<&'a str>,
+}
+
+impl<'a> MetricRef<'a> {
+    /// Parses a name that a user typed, such as `utilisation` or `database.utilisation`. Returns
+    /// `None` if there is no such metric. The scope is not checked.
+    pub fn parse(name: &'a str) -> Option<Self> {
+        match name.rsplit_once('.') {
+            Some((scope, name)) => Some(MetricId::from_name(name)?.in_scope(scope)),
+            None => MetricId::from_name(name).map(Self::from),
+        }
+    }
+
+    /// Returns the definition of the metric, named with its scope.
+    ///
+    /// A scoped definition is leaked, so call this once for each table column, not for each value.
+    pub fn metric(self) -> &'static Metric {
+        let unscoped = self.id.metric();
+        let Some(scope) = self.scope else {
+            return unscoped;
+        };
+        Box::leak(Box::new(Metric {
+            scope: Some(scope.to_owned().leak()),
+            name: self.to_string().leak(),
+            ..*unscoped
+        }))
+    }
+}
+
+impl From<MetricId> for MetricRef<'_> {
+    fn from(id: MetricId) -> Self {
+        Self { id, scope: None }
+    }
+}
+
+impl From<&Metric> for MetricRef<'_> {
+    fn from(metric: &Metric) -> Self {
+        Self {
+            id: metric.id,
+            scope: metric.scope,
+        }
+    }
+}
+
+impl fmt::Display for MetricRef<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(scope) = self.scope {
+            write!(f, "{scope}.")?;
+        }
+        f.write_str(self.id.name())
+    }
+}
+
+/// A column of a table that has one row for each server, node or sample interval of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct PartColumn {
+    /// The column's header.
+    pub name: &'static str,
+    /// The unit that users see, such as `ms` or `share`.
+    pub unit: &'static str,
+    /// The description that users see.
+    pub meaning: &'static str,
+    /// Computes the value in the row with the given index. Returns `None` if the value is unknown
+    /// or the row does not exist.
+    pub get: fn(&Scenario, &RunResult, usize) -> Option<f64>,
+}
+
+/// Declares [`MetricId`] and [`METRICS`].
+///
+/// The input starts with the names by which the expressions refer to the scenario and the result.
+/// Each entry is a doc comment followed by `"name" => Id: "unit", better = expression;`. The
+/// optional `better` is `less` or `more`.
+macro_rules! metrics {
     (
-        $(#[$attribute:meta])*
-        $table:ident: $column:ident = $arguments:tt $before:tt
-        $($(#[doc = $meaning:literal])+ $name:ident: $unit:literal $(, $better:ident)? = $get:expr;)+
+        ($scenario:ident, $result:ident)
+        $($(#[doc = $meaning:literal])+ $name:literal => $id:ident: $unit:literal $(, $better:ident)? = $get:expr;)+
     ) => {
-        $(#[$attribute])*
-        #[allow(unused_variables, reason = "each column uses what it needs")]
-        pub static $table: &[$column] = &[$($column {
-            name: stringify!($name),
+        /// Identifies a metric of a whole run. The discriminant is its index in [`METRICS`].
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum MetricId {
+            $($(#[doc = $meaning])+ $id),+
+        }
+
+        /// All metrics of a whole run, in column order.
+        #[allow(unused_variables, reason = "not every metric needs the scenario")]
+        pub static METRICS: &[Metric] = &[$(Metric {
+            id: MetricId::$id,
+            scope: None,
+            name: $name,
             unit: $unit,
             meaning: concat!($($meaning),+).trim_ascii_start(),
-            better: columns!(@better $($better)?),
-            get: columns!(@get $arguments $before $get),
+            better: metrics!(@better $($better)?),
+            get: |$scenario, $result| Figure::value($get),
         }),+];
     };
     (@better) => { None };
     (@better less) => { Some(Direction::Less) };
     (@better more) => { Some(Direction::More) };
+}
+use metrics;
+
+/// Declares a table of [`PartColumn`]s.
+///
+/// The input starts with `TABLE = (scenario, result, index) { statements }`. The statements run
+/// before each column's expression. Each entry is a doc comment followed by
+/// `name: "unit" = expression;`.
+macro_rules! columns {
+    (
+        $(#[$attribute:meta])*
+        $table:ident = $arguments:tt $before:tt
+        $($(#[doc = $meaning:literal])+ $name:ident: $unit:literal = $get:expr;)+
+    ) => {
+        $(#[$attribute])*
+        #[allow(unused_variables, reason = "each column uses what it needs")]
+        pub static $table: &[PartColumn] = &[$(PartColumn {
+            name: stringify!($name),
+            unit: $unit,
+            meaning: concat!($($meaning),+).trim_ascii_start(),
+            get: columns!(@get $arguments $before $get),
+        }),+];
+    };
     (@get ($($argument:ident),+) { $($before:tt)* } $get:expr) => {
         |$($argument),+| {
             $($before)*
@@ -172,18 +345,10 @@ const REPLICATION_KEY: Key = key(
     "Number of the replication, from 0; equal numbers share their random draws.",
 );
 
-/// The metric with this name; `database.utilisation` is that of a fleet behind.
+/// Returns the metric that a user named, such as `utilisation` or `database.utilisation`. Code
+/// that knows its metric uses [`MetricId`] instead.
 pub fn metric(name: &str) -> Option<&'static Metric> {
-    let Some((_, own)) = name.rsplit_once('.') else {
-        return METRICS.iter().find(|metric| metric.name == name);
-    };
-    // Users name a few.
-    metric(own).map(|own| {
-        &*Box::leak(Box::new(Metric {
-            name: name.to_owned().leak(),
-            ..*own
-        }))
-    })
+    MetricRef::parse(name).map(MetricRef::metric)
 }
 
 /// The names of a scenario's policies, made distinct: a second one of a kind is `<name>-2`.

@@ -10,7 +10,7 @@ use crate::model::result::Outcome;
 
 columns! {
     /// What each server did: `servers.csv`.
-    SERVER_COLUMNS: PartColumn = (s, r, i) { let server = r.servers.get(i)?; }
+    SERVER_COLUMNS = (s, r, i) { let server = r.servers.get(i)?; }
 
     /// Number of the server, from 0.
     server: "id" = i;
@@ -60,7 +60,7 @@ columns! {
 
 columns! {
     /// What each node did: `nodes.csv`.
-    NODE_COLUMNS: PartColumn = (s, r, i) { let node = r.nodes.get(i)?; }
+    NODE_COLUMNS = (s, r, i) { let node = r.nodes.get(i)?; }
 
     /// Number of the node, from 0.
     node: "id" = i;
@@ -106,7 +106,7 @@ columns! {
 
 columns! {
     /// The load of each server over time: `server_series.csv`.
-    SERVER_SERIES_COLUMNS: PartColumn = (s, r, i) {
+    SERVER_SERIES_COLUMNS = (s, r, i) {
         let frame = r.frames.get(i / r.servers.len())?;
         let server = &frame.servers[i % r.servers.len()];
     }
@@ -126,7 +126,7 @@ columns! {
 columns! {
     /// What happened in each interval: `timeseries.csv`. Counts go by the moment of the event. The last interval ends with
     /// the window.
-    SERIES_COLUMNS: PartColumn = (s, r, i) { let bin = r.series.get(i)?; }
+    SERIES_COLUMNS = (s, r, i) { let bin = r.series.get(i)?; }
 
     /// Start of the interval; the warm-up is included.
     time_s: "s" = i as f64 * seconds(s.engine.sample_interval_ns);
