@@ -7,9 +7,11 @@
 )]
 
 mod commands;
-mod server; // the server of `lbsim ui`
-mod simulate; // what a command asks for
-mod terminal; // text, progress and signals // one file per command
+mod input;
+mod kubernetes;
+mod server;
+mod simulate;
+mod terminal;
 
 pub use sim_core::policy::prelude as policy;
 

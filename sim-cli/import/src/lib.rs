@@ -9,13 +9,17 @@ mod load; // what people know of it
 mod logs; // requests out of logs
 mod metrics; // figures of many requests
 pub mod proxy; // configurations of load balancers
+mod queries;
 pub mod trace; // recorded requests
 mod work; // slots of servers, and work out of response times // a scenario of what the logs show
 
 pub use files::{Files, Input, Known};
 pub use fleet::{REQUESTS_HEADER, Requests};
 pub use load::Rate;
-pub use metrics::{programs, queries, script};
+pub use metrics::programs;
+pub use queries::{
+    KubernetesResources, PrometheusQuery, kubernetes_resources, queries, queries_by_exporter,
+};
 pub use trace::log::NamedField;
 
 use std::str::FromStr;

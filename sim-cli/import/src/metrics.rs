@@ -17,7 +17,7 @@ use crate::{
     BUSY, CAPACITY, ELSE_BUSY, HOW_BUSY, Imported, Known, Rate, SLOTS_LEAST, Slots, is_usual, whole,
 };
 
-static PROGRAMS: LazyLock<Vec<Exporter>> =
+pub(crate) static PROGRAMS: LazyLock<Vec<Exporter>> =
     LazyLock::new(|| built_in(include_str!("metrics.toml"), "program"));
 
 /// Words for a rate and for a mean time in reports of load tests: wrk, hey, ab, Vegeta, k6, Locust.
@@ -65,12 +65,12 @@ fn waits(slots: f64, busy: f64) -> f64 {
 /// A program that exports Prometheus metrics: an entry of `metrics.toml`, which describes the fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Exporter {
-    name: String,
-    requests: String,
-    labels: String,
-    latency: String,
-    namespace_label: Option<String>,
+pub(crate) struct Exporter {
+    pub name: String,
+    pub requests: String,
+    pub labels: String,
+    pub latency: String,
+    pub namespace_label: Option<String>,
 }
 
 /// The JSON report of a load testing tool: an entry of `reports.toml`, which describes the fields.
@@ -90,50 +90,8 @@ pub fn programs() -> Vec<&'static str> {
         .collect()
 }
 
-/// Three queries for the metrics of a program, as commands. The error names the programs that are known.
-pub fn queries(program: &str) -> Result<String, String> {
-    let known = programs()
-        .contains(&program)
-        .then(|| script(program, "web", ""));
-    known.ok_or_else(|| format!("write one of {}", programs().join(", ")))
-}
-
-/// The same for a known program and a Deployment; its namespace may be empty.
-pub fn script(program: &str, name: &str, namespace: &str) -> String {
-    let exporter = PROGRAMS
-        .iter()
-        .find(|exporter| exporter.name == program)
-        .expect("a known program");
-    let within = |label: Option<&str>| match label {
-        Some(label) if !namespace.is_empty() => format!(",{label}=\"{namespace}\""),
-        _ => String::new(),
-    };
-    let labels =
-        exporter.labels.replace("web", name) + &within(exporter.namespace_label.as_deref());
-    let pods = format!(
-        "pod=~\"{name}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}",
-        within(Some("namespace"))
-    );
-    let unit = if unit_ns(&exporter.latency) == SECOND {
-        "s"
-    } else {
-        "ms"
-    };
-    let words = [
-        ("RATE", &*exporter.requests),
-        ("TIMES", &exporter.latency),
-        ("UNIT", unit),
-        ("LABELS", &labels),
-        ("PODS", &pods),
-    ];
-    let text = include_str!("queries.sh").replace("\"web\"", &format!("\"{name}\""));
-    words
-        .into_iter()
-        .fold(text, |text, (word, value)| text.replace(word, value))
-}
-
 /// The unit of the values of a metric [ns].
-fn unit_ns(metric: &str) -> Nanos {
+pub(crate) fn unit_ns(metric: &str) -> Nanos {
     let is_ms = ["milliseconds", "_ms", "_rq_time"]
         .iter()
         .any(|mark| metric.contains(mark));
@@ -356,7 +314,7 @@ impl Metrics {
             let is_likely = ["request", "response"]
                 .iter()
                 .any(|word| name.contains(word));
-            // The queries of `queries.sh` name their result after its unit.
+            // The queries of `queries.toml` name their result after its unit.
             let is_known = ["s", "ms"].contains(&name.as_str())
                 || PROGRAMS.iter().any(|exporter| exporter.latency == **name);
             (is_known, is_likely, times.count as u64)

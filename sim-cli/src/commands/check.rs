@@ -15,7 +15,7 @@ use sim_core::base::time::seconds;
 use sim_core::config::{ConfigError, PolicyConfig, Scenario};
 use sim_core::report::memory;
 
-use super::scenario::{Given, ScenarioArgs};
+use crate::input::{Given, ScenarioArgs};
 use crate::simulate::parse_sweep;
 use crate::terminal::print;
 

@@ -26,7 +26,7 @@ use sim_core::report::Results;
 
 use super::drill::Drilled;
 use super::reserve;
-use super::scenario::Given;
+use crate::input::Given;
 use crate::simulate::{failed, planned_sweep, simulate};
 use crate::terminal::print;
 

@@ -28,9 +28,9 @@ use sim_core::document::did_you_mean;
 use sim_core::report::{Inputs, Results};
 use tempfile::TempDir;
 
-use super::cluster::Cluster;
 use super::import::{self, Reading};
-use super::scenario::Given;
+use crate::input::Given;
+use crate::kubernetes::Cluster;
 use crate::simulate::simulate;
 use crate::terminal::{self, say};
 

@@ -1,22 +1,19 @@
 //! The command line: one file per command.
 
-mod check; // lbsim check
-mod cluster; // what Kubernetes and Prometheus know
-mod compare; // lbsim compare
-mod completions; // lbsim completions
-mod drill; // lbsim drill
-mod import; // lbsim import
-mod list; // lbsim list
-mod log; // every request of a run
-mod mcp; // lbsim mcp
-mod new; // lbsim new
-mod prove; // lbsim prove
-mod reserve; // what a comparison leaves out
-mod run; // lbsim run
-mod scenario; // what they are about
-mod sweep; // lbsim sweep
-mod ui; // lbsim ui
-mod validate; // lbsim validate
+mod check;
+mod compare;
+mod completions;
+mod drill;
+mod import;
+mod list;
+mod mcp;
+mod new;
+mod prove;
+mod reserve;
+mod run;
+mod sweep;
+mod ui;
+mod validate;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

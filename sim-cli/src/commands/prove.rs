@@ -22,7 +22,7 @@ use sim_core::document::nearest;
 use sim_core::report::Point;
 
 use super::drill::Drilled;
-use super::scenario::Given;
+use crate::input::Given;
 use crate::terminal::progress::while_running;
 use crate::terminal::{self, say, signals};
 

@@ -1,5 +1,7 @@
 //! `lbsim run`: simulates a scenario with all its policies and replications.
 
+mod request_log;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -16,8 +18,8 @@ use lbsim_render::text::run as summary;
 use serde_json::{Map, json};
 use sim_core::config::{Scenario, TraceConfig};
 
-use super::scenario::ScenarioArgs;
-use super::{log, sweep};
+use super::sweep;
+use crate::input::ScenarioArgs;
 use crate::simulate::{failed, simulate, simulate_like};
 use crate::terminal;
 
@@ -78,9 +80,9 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         .map(|name| metrics::named(name, &plan.subjects[0].scenario));
     let named = named.collect::<Result<Vec<_>, _>>()?;
     html.as_deref().map_or(Ok(()), html::check)?;
-    args.log
-        .as_ref()
-        .map_or(Ok(()), |file| files::check_replaceable(file, log::HEADER))?;
+    args.log.as_ref().map_or(Ok(()), |file| {
+        files::check_replaceable(file, request_log::HEADER)
+    })?;
     // Only the files have the loads of servers over time.
     let server_series = out.is_some();
     let executor = Executor {
@@ -96,7 +98,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     let runs = simulate(&task, is_quiet)?;
     let (results, skipped) = (runs.results(&plan), given.traces.skipped());
     if let Some(log) = &args.log {
-        log::write(log, &results.points[0].scenario, &given)?;
+        request_log::write(log, &results.points[0].scenario, &given)?;
     }
     let checks = assertions::evaluate(&results);
     let judge = judge_of(&results, &named);

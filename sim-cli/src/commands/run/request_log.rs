@@ -10,7 +10,7 @@ use sim_core::config::{Arrivals, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::model::result::{LoggedRequest, Outcome};
 
-use super::scenario::Given;
+use crate::input::Given;
 
 pub const HEADER: &str = "start_s,took_ms,waited_ms,status,server,balancer,key";
 

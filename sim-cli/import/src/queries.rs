@@ -1,0 +1,134 @@
+//! The Prometheus queries and `kubectl` calls that collect the data for importing a Deployment.
+//!
+//! `queries.toml` declares them. `lbsim import --queries` prints them as a shell script, and
+//! `lbsim drill --cluster` runs them directly.
+
+use std::fmt::Write as _;
+use std::sync::LazyLock;
+
+use serde::Deserialize;
+use sim_core::base::time::SECOND;
+
+use crate::metrics::{Exporter, PROGRAMS, programs, unit_ns};
+
+/// The name that stands for the user's Deployment in `metrics.toml` and in the printed script.
+const EXAMPLE_DEPLOYMENT: &str = "web";
+/// The file in which the printed script collects the Kubernetes objects.
+const OBJECTS_FILE: &str = "fleet.yaml";
+
+static DECLARATIONS: LazyLock<Declarations> =
+    LazyLock::new(|| toml::from_str(include_str!("queries.toml")).expect("queries.toml is valid"));
+
+/// The content of `queries.toml`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Declarations {
+    query: Vec<PrometheusQuery>,
+    resources: Vec<KubernetesResources>,
+}
+
+/// An instant query for the HTTP API of Prometheus.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PrometheusQuery {
+    /// The file to which the printed script writes the response.
+    pub file: String,
+    /// Whether an empty result means that the exporter has no metrics for the Deployment.
+    #[serde(default)]
+    pub required: bool,
+    /// The text of the query.
+    pub promql: String,
+}
+
+/// The resource types that one call of `kubectl get` fetches.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KubernetesResources {
+    /// The resource types, separated by commas.
+    pub kinds: String,
+    /// Whether these are custom resources that a cluster may not define.
+    #[serde(default)]
+    pub optional: bool,
+}
+
+/// Returns the resource types that describe a Deployment and its load balancing.
+pub fn kubernetes_resources() -> &'static [KubernetesResources] {
+    &DECLARATIONS.resources
+}
+
+/// Returns the queries for a Deployment: one list for each known exporter, in order of preference.
+pub fn queries_by_exporter(
+    deployment: &str,
+    namespace: Option<&str>,
+) -> impl Iterator<Item = Vec<PrometheusQuery>> {
+    PROGRAMS
+        .iter()
+        .map(move |exporter| prometheus_queries(exporter, deployment, namespace))
+}
+
+/// Fills in the placeholders of the declared queries.
+fn prometheus_queries(
+    exporter: &Exporter,
+    deployment: &str,
+    namespace: Option<&str>,
+) -> Vec<PrometheusQuery> {
+    let namespace_matcher = |label: Option<&str>| match label.zip(namespace) {
+        Some((label, namespace)) => format!(",{label}=\"{namespace}\""),
+        None => String::new(),
+    };
+    let labels = exporter.labels.replace(EXAMPLE_DEPLOYMENT, deployment)
+        + &namespace_matcher(exporter.namespace_label.as_deref());
+    // The generated suffixes of pod names have no vowels, so this does not match the pods of a
+    // Deployment with a longer name, such as `web-worker`.
+    let pods = format!(
+        "pod=~\"{deployment}-[^-aeiou]{{5,10}}-[^-aeiou]{{5}}\"{}",
+        namespace_matcher(Some("namespace"))
+    );
+    let unit = if unit_ns(&exporter.latency) == SECOND {
+        "s"
+    } else {
+        "ms"
+    };
+    let placeholders = [
+        ("RATE", &*exporter.requests),
+        ("TIMES", &exporter.latency),
+        ("UNIT", unit),
+        ("LABELS", &labels),
+        ("PODS", &pods),
+        ("FLEET", deployment),
+    ];
+    let mut queries = DECLARATIONS.query.clone();
+    for query in &mut queries {
+        for (placeholder, value) in placeholders {
+            query.promql = query.promql.replace(placeholder, value);
+        }
+    }
+    queries
+}
+
+/// Returns a shell script that collects the data with the metrics of the named exporter.
+///
+/// # Errors
+/// The exporter is unknown. The message lists the known ones.
+pub fn queries(exporter: &str) -> Result<String, String> {
+    let exporter = PROGRAMS.iter().find(|known| known.name == exporter);
+    let exporter = exporter.ok_or_else(|| format!("write one of {}", programs().join(", ")))?;
+    // `queries.sh` holds the instructions for the user and defines the shell function `ask`.
+    let mut script = include_str!("queries.sh").to_owned();
+    let mut files = vec![OBJECTS_FILE.to_owned()];
+    for query in prometheus_queries(exporter, EXAMPLE_DEPLOYMENT, None) {
+        let _ = writeln!(script, "ask '{}' > {}", query.promql, query.file);
+        files.push(query.file);
+    }
+    // The only required call comes first and creates the file. The optional ones append to it.
+    for KubernetesResources { kinds, optional } in kubernetes_resources() {
+        let get = format!("kubectl get {kinds} -o yaml");
+        script += &if *optional {
+            format!("{{ echo ---; {get}; }} >> {OBJECTS_FILE} 2> /dev/null\n")
+        } else {
+            format!("{get} > {OBJECTS_FILE}\n")
+        };
+    }
+    let _ = writeln!(script, "lbsim drill {}", files.join(" "));
+    Ok(script)
+}
