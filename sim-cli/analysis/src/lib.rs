@@ -11,6 +11,7 @@
 )]
 
 pub mod assertions;
+pub mod comparison;
 pub mod run;
 pub mod scenario;
 

@@ -7,7 +7,6 @@
     reason = "the caller prints"
 )]
 
-pub mod comparison; // which policy is best
 pub mod drill; // what breaks a fleet, and what helps
 pub mod error;
 pub mod format;

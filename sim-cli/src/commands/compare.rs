@@ -9,17 +9,17 @@ use bench_harness::folder;
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use lbsim_analysis::comparison::{
+    CapacityAxis, POLICY_KEY, RankingMetric, TRAFFIC_KEY, compare as compared, comparison_key,
+};
 use lbsim_analysis::custom_policies;
 use lbsim_analysis::scenario::{self, Overrides, is_sweep};
-use lbsim_render::comparison::{
-    Amount, Comparison, Judge, LEGEND, POLICY, TRAFFIC, compare as compared, judge_named, judge_of,
-    key,
-};
 use lbsim_render::error::CliError;
 use lbsim_render::html;
+use lbsim_render::json::comparison::ComparisonsJson;
+use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
 use lbsim_render::text::run as summary;
 use serde_json::json;
-use sim_core::base::statistics::CONFIDENCE;
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::document::with_policy;
 use sim_core::report::Results;
@@ -79,7 +79,7 @@ fn parse_times(text: &str) -> Result<f64, String> {
 /// Nobody can tell how few servers are enough, or how much load is too much, without knowing how busy they are.
 fn check_known(by: &str, scenario: &Scenario) -> Result<(), CliError> {
     let guesses = scenario.guesses_of_load();
-    if guesses.is_empty() || Amount::of(by).is_none() {
+    if guesses.is_empty() || CapacityAxis::from_key(by).is_none() {
         return Ok(());
     }
     let asked = guesses
@@ -89,10 +89,10 @@ fn check_known(by: &str, scenario: &Scenario) -> Result<(), CliError> {
     Err(format!("it is a guess how busy the servers are{asked}").into())
 }
 
-fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<Judge>, String> {
+fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<RankingMetric>, String> {
     args.metric
         .iter()
-        .map(|name| judge_named(name, scenario))
+        .map(|name| parse_ranking_metric(name, scenario))
         .collect()
 }
 
@@ -119,7 +119,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     };
     let named = judges(args, &results.points[0].scenario)?;
     let judges = if named.is_empty() {
-        vec![judge_of(&results, &results.metrics)]
+        vec![RankingMetric::for_results(&results, &results.metrics)]
     } else {
         named
     };
@@ -128,11 +128,12 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         .as_deref()
         .and_then(|by| by.split('=').next())
         .map(with_policy);
-    let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC.to_owned()));
-    let by = key(&results, by.as_deref())?;
+    let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC_KEY.to_owned()));
+    let by = comparison_key(&results, by.as_deref())?;
     check_known(by, &results.points[0].scenario)?;
     let compared = judges.iter().map(|judge| compared(&results, by, *judge));
-    let mut comparisons = compared.collect::<Result<Vec<_>, _>>()?;
+    let comparisons = compared.collect::<Result<Vec<_>, _>>()?;
+    let mut sizing_notes = Vec::new();
     let mut in_overload = String::new();
     if let Some((plan, given)) = planned.filter(|_| !args.json || args.html.is_some()) {
         let executor = Executor::new(args.threads);
@@ -148,8 +149,8 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
                 is_quiet: args.json,
                 earlier,
             };
-            for setting in &mut comparisons[0].settings {
-                setting.reserve = reserve::of_servers(&drilled, by, setting)?;
+            for setting in &comparisons[0].settings {
+                sizing_notes.push(reserve::of_servers(&drilled, by, setting)?);
             }
         }
     }
@@ -160,18 +161,19 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
             .scenario()
             .map(|_| summary::notes(&results, &[]))
             .unwrap_or_default();
-        let notes = notes + &comparisons[0].reserves() + &in_overload + calm;
+        let notes =
+            notes + &comparison::sizing_lines(&comparisons[0], &sizing_notes) + &in_overload + calm;
         html::write(html, &results, &notes, judges[0], Some(by), None)?;
     }
     if args.json {
-        let metrics: Vec<_> = comparisons.iter().map(Comparison::json).collect();
-        let object = json!({ "by": by, "confidence": CONFIDENCE, "metrics": metrics });
+        let object = json!(ComparisonsJson::new(by, &comparisons));
         return print(&format!("{object}\n"));
     }
-    let texts = comparisons
-        .iter()
-        .map(|comparison| comparison.text(usize::MAX, true));
-    let text = texts.collect::<String>() + &in_overload + calm;
+    let mut text = comparison::details(&comparisons[0], &sizing_notes);
+    for other in &comparisons[1..] {
+        text += &comparison::details(other, &[]);
+    }
+    let text = text + &in_overload + calm;
     let legend = if text.contains('±') { LEGEND } else { "" };
     print(&(text + legend))
 }
@@ -194,7 +196,7 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
                 "--by KEY=VALUES and --traffic are for a scenario: a sweep file has its own";
             return Err(problem.to_owned().into());
         }
-        (None, Some(by)) if !is_sweep && by != POLICY => {
+        (None, Some(by)) if !is_sweep && by != POLICY_KEY => {
             let problem = format!("--by {by} lacks the values to compare: write {by}=VALUE,VALUE");
             return Err(problem.into());
         }
@@ -217,7 +219,11 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
     };
     let key = by
         .and_then(|by| by.split('=').next())
-        .unwrap_or(if traffic.is_empty() { POLICY } else { TRAFFIC });
+        .unwrap_or(if traffic.is_empty() {
+            POLICY_KEY
+        } else {
+            TRAFFIC_KEY
+        });
     check_known(key, &plan.subjects[0].scenario)?;
     judges(args, &plan.subjects[0].scenario)?;
     let executor = Executor::new(*threads);
@@ -254,7 +260,7 @@ fn with_traffic(
         .chain(others)
         .map(scenario)
         .collect::<Result<_, _>>()?;
-    let plan = Plan::of_scenarios(TRAFFIC, scenarios, inputs.clone(), path);
+    let plan = Plan::of_scenarios(TRAFFIC_KEY, scenarios, inputs.clone(), path);
     plan.map_err(|errors| errors[0].to_string().into())
 }
 

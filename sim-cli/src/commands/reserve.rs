@@ -1,10 +1,11 @@
 //! What an answer leaves out: servers that are down, more load.
 
 use bench_harness::simulate::Task;
+use lbsim_analysis::comparison::{Setting, compare};
 use lbsim_analysis::scenario::Overrides;
-use lbsim_render::comparison::{Setting, compare, judge_named};
 use lbsim_render::drill::{Fleet, fewest, summary};
 use lbsim_render::error::CliError;
+use lbsim_render::text::comparison::{self, parse_ranking_metric};
 use sim_core::report::{Point, Results};
 
 use super::drill::Drilled;
@@ -27,7 +28,7 @@ pub fn of_servers(
         .strip_prefix("servers.")
         .and_then(|by| by.strip_suffix(".count"));
     let group = group.and_then(|group| group.parse::<usize>().ok());
-    let curve = setting.curve().filter(|curve| curve.kept > 0);
+    let curve = setting.capacity_curve().filter(|curve| curve.passing > 0);
     let (Some(group), Some(curve)) = (group, curve) else {
         return Ok(String::new());
     };
@@ -46,13 +47,13 @@ pub fn of_servers(
         let fleet = Fleet::new(&drilled.given.text, set, &read, &simulate);
         let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
         if fleet.requests > REQUESTS_MOST || fleet.scenario.workload.tokens.is_some() {
-            return Ok("; `lbsim drill` tells how many survive accidents".to_owned());
+            return Ok("`lbsim drill` tells how many survive accidents".to_owned());
         }
         let found = fewest(&fleet, group)?;
         let enough = found.as_ref().ok().and_then(|found| found.enough.as_ref());
         let too_few = curve
             .steps
-            .get(curve.kept)
+            .get(curve.passing)
             .map(|step| step.point.scenario.configured_count());
         if enough
             .zip(too_few)
@@ -62,7 +63,7 @@ pub fn of_servers(
             break;
         }
         if let Some(text) = summary::fewest(&found) {
-            return Ok(format!("; {text}"));
+            return Ok(text);
         }
     }
     Ok(String::new())
@@ -101,11 +102,11 @@ pub fn in_overload(task: &Task<'_>, results: &Results, by: &str) -> Result<Strin
         ..Results::default()
     };
     // Nothing else can be compared there.
-    let judge = judge_named("success_rate", &results.points[0].scenario)?;
+    let judge = parse_ranking_metric("success_rate", &results.points[0].scenario)?;
     let compared = compare(&results, by, judge)?;
     Ok(format!(
         "with {:.0} % more requests than the servers can do: {}",
         100.0 * MORE_LOAD,
-        compared.text(1, false)
+        comparison::summary(&compared, 1)
     ))
 }

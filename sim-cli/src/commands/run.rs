@@ -9,7 +9,7 @@ use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::{files, folder};
 use lbsim_analysis::assertions;
-use lbsim_render::comparison::{Judge, judge_of};
+use lbsim_analysis::comparison::RankingMetric;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::metrics;
 use lbsim_render::html;
@@ -101,7 +101,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         request_log::write(log, &results.points[0].scenario, &given)?;
     }
     let checks = assertions::evaluate(&results);
-    let judge = judge_of(&results, &named);
+    let judge = RankingMetric::for_results(&results, &named);
     let answer = summary::answer(&results, judge);
     let otherwise = if is_quiet && html.is_none() {
         String::new()
@@ -158,7 +158,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
 }
 
 /// The answer for accidents of the other kind, if the scenario does not say which.
-fn otherwise(task: &Task<'_>, judge: Judge) -> Result<String, CliError> {
+fn otherwise(task: &Task<'_>, judge: RankingMetric) -> Result<String, CliError> {
     let scenario = &*task.plan.subjects[0].scenario;
     if scenario.policies.len() > 1 && scenario.is_calm() {
         return Ok(summary::CALM.to_owned());

@@ -12,7 +12,7 @@ use super::judge::{MEAN, Mark, Objective, failed, p99_ms};
 use super::reserve::{Amount, Curve};
 use super::search::Drill;
 use super::{summary, text};
-use crate::comparison::usual;
+use lbsim_analysis::comparison::default_latency_metric;
 
 impl Mark {
     pub const fn word(self) -> &'static str {
@@ -28,7 +28,7 @@ fn point(objective: &Objective, point: &Point) -> Value {
     json!({
         "objective": objective.mark(point).word(),
         "failed_share": failed(point),
-        (usual(&point.scenario).to_string()): p99_ms(point),
+        (default_latency_metric(&point.scenario).to_string()): p99_ms(point),
         "trouble_s": seconds(objective.trouble_ns(point)),
     })
 }

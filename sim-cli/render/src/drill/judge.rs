@@ -12,8 +12,8 @@ use sim_core::report::trouble::{Limits, trouble_ns};
 use sim_core::report::{MetricId, MetricRef, Point};
 
 use super::fleet::lead_ns;
-use crate::comparison::{FIRST_TOKEN, METRIC, usual};
 use crate::format::number;
+use lbsim_analysis::comparison::default_latency_metric;
 
 const ANSWERED: MetricId = MetricId::SuccessRate;
 const ARRIVED: MetricId = MetricId::Arrived;
@@ -82,7 +82,7 @@ impl Objective {
             let step = 10_f64.powi(most_ms.max(1e-3).log10().floor() as i32 - 1);
             (most_ms / step).ceil() * step
         };
-        let usual = usual(&calm.scenario);
+        let usual = default_latency_metric(&calm.scenario);
         let bounds = if given.is_empty() {
             let most_ms = goal_ms(&calm.scenario).unwrap_or_else(|| slower_ms(usual));
             vec![
@@ -102,7 +102,8 @@ impl Objective {
         let limits = Limits {
             failed_share: limit(ANSWERED.into()).map_or(1.0, |answered| 1.0 - answered),
             // Over time, only whole answers are known.
-            p99_ns: limit(METRIC.into()).map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
+            p99_ns: limit(MetricId::LatencyMsP99.into())
+                .map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
         };
         Self {
             bounds,
@@ -275,8 +276,11 @@ impl Objective {
             name if name == ANSWERED.name() => {
                 format!("at most {} of the requests fail", share(1.0 - bound))
             }
-            name if name == METRIC.name() => format!("p99 at most {}", ms(*bound)),
-            first if first.strip_prefix("usual.").unwrap_or(first) == FIRST_TOKEN.name() => {
+            name if name == MetricId::LatencyMsP99.name() => format!("p99 at most {}", ms(*bound)),
+            first
+                if first.strip_prefix("usual.").unwrap_or(first)
+                    == MetricId::FirstTokenMsP99.name() =>
+            {
                 format!("p99 to the first token at most {}", ms(*bound))
             }
             metric => format!("{metric} {comparison} {bound}"),
@@ -342,7 +346,7 @@ pub fn failed(point: &Point) -> f64 {
 
 /// Of whole answers, or of language models to the first token.
 pub fn p99_ms(point: &Point) -> Option<f64> {
-    point.mean(usual(&point.scenario))
+    point.mean(default_latency_metric(&point.scenario))
 }
 
 /// Unknown if no request was answered.

@@ -11,8 +11,8 @@ use super::judge::{MEAN, Row, failed, figures, ms, p99, share};
 use super::reserve::Reserve;
 use super::search::{Drill, Help, is_slower};
 use super::text::{letter, refuted, verdict};
-use crate::comparison::{FIRST_TOKEN, usual};
 use crate::format::number::count;
+use lbsim_analysis::comparison::default_latency_metric;
 
 /// Of a system: its usual file, and what to do after FILE has changed.
 const RELOADS: [(&str, &str, &str); 6] = [
@@ -220,7 +220,7 @@ pub fn felt(drill: &Drill, point: &Point) -> String {
     });
     let slow = is_slower(drill.calm(), point).then(|| {
         let one = if fail.is_some() { "one" } else { "one request" };
-        let is_first = usual(&point.scenario).id == FIRST_TOKEN;
+        let is_first = default_latency_metric(&point.scenario).id == MetricId::FirstTokenMsP99;
         let what = if is_first { " for its first token" } else { "" };
         format!(
             "{one} in 100 waits over {}{what} instead of {}",

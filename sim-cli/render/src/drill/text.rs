@@ -20,10 +20,10 @@ use super::reserve::{Amount, Curve, Reserve};
 use super::safety::{Hazard, Risk};
 use super::search::{self, Drill, Help};
 use super::summary::{self, Step};
-use crate::comparison::{FIRST_TOKEN, usual};
 use crate::format::number::{counted, rounded};
 use crate::text::run::describe_session_moves;
 use crate::text::tiers;
+use lbsim_analysis::comparison::default_latency_metric;
 
 /// Most accidents that are named.
 const NAMES_MAX: usize = 4;
@@ -303,7 +303,7 @@ pub fn legend(objective: &Objective, point: &Point) -> String {
     } else {
         " (twice that of the calm fleet; `[objective]` sets another)"
     };
-    let is_first = usual(&point.scenario).id == FIRST_TOKEN;
+    let is_first = default_latency_metric(&point.scenario).id == MetricId::FirstTokenMsP99;
     let what = if is_first {
         "to the first token"
     } else {

@@ -5,10 +5,10 @@ use sim_core::base::time::{MILLISECOND, Nanos, seconds};
 use sim_core::report::Metric;
 use sim_core::report::worst::Part;
 
+use super::Ordered;
 use super::subject::{SHOWN, Subject};
-use super::{Ordered, best_first};
-use crate::comparison::{Alternative, Comparison, POLICY};
 use crate::format::{chart, number};
+use lbsim_analysis::comparison::{Alternative, Comparison, POLICY_KEY};
 
 /// Further metrics are left out once a sweep has so many estimates: they would make the page too long.
 const ESTIMATES_MAX: usize = 10_000;
@@ -34,7 +34,7 @@ pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
         .iter()
         .map(|(key, _)| key)
         .collect();
-    if keys.is_empty() && comparison.by == POLICY {
+    if keys.is_empty() && comparison.by == POLICY_KEY {
         return String::new();
     }
     let most = (ESTIMATES_MAX / subject.results.points.len()).max(1);
@@ -58,7 +58,7 @@ pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
     });
     let numbers = json!({
         "keys": keys.into_iter().chain([&comparison.by]).collect::<Vec<_>>(),
-        "best_first": best_first(comparison),
+        "best_first": comparison.names_best_first(),
         "metrics": metrics.iter().map(|metric| (metric.name, metric.unit)).collect::<Vec<_>>(),
         "points": points.collect::<Vec<_>>(),
     });

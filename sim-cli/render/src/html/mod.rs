@@ -7,7 +7,6 @@ mod policies; // a row for each policy, with its latencies
 mod settings; // a row for each setting of a sweep
 mod subject; // what the page is about // accidents, and what helps
 
-use std::cmp::Reverse;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -15,7 +14,6 @@ use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::{StoreError, failed};
 use bench_harness::files::{begin, check_replaceable, write_whole};
 use bench_harness::folder::{points_csv, runs_csv};
-use sim_core::base::text::unique;
 use sim_core::base::time::show;
 use sim_core::config::Scenario;
 use sim_core::report::MetricId;
@@ -25,13 +23,15 @@ use sim_core::report::stability::FAILED_LEAST;
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 pub use self::drill::write_drill;
 use self::subject::Subject;
-use crate::comparison::{Alternative, Comparison, Judge, POLICY, Setting, compare, key, tabulate};
 use crate::error::CliError;
 use crate::format::number::{self, count, counted};
+use crate::text::comparison as comparison_text;
 use crate::text::run as summary;
+use lbsim_analysis::comparison::{
+    Alternative, Comparison, Grade, POLICY_KEY, RankingMetric, Setting, Standing, compare,
+    comparison_key, rank_all_settings,
+};
 
-/// A policy that leaves so many more requests without an answer than the best cannot make up for it by latency.
-const UNANSWERED_MAX: f64 = 0.005;
 /// The share of requests with an answer.
 const ANSWERED: MetricId = MetricId::SuccessRate;
 /// Longest table of numbers that becomes part of the page [bytes].
@@ -69,17 +69,17 @@ pub fn write(
     file: &Path,
     results: &Results,
     notes: &str,
-    judge: Judge,
+    judge: RankingMetric,
     by: Option<&str>,
     film: Option<&MakeFilm<'_>>,
 ) -> Result<(), StoreError> {
-    let by = key(results, by).unwrap_or(POLICY);
+    let by = comparison_key(results, by).unwrap_or(POLICY_KEY);
     let page = page(&Subject::new(results, notes, judge), by, film);
     write_whole(file, |file| file.write_all(page.as_bytes()))
 }
 
 fn page(subject: &Subject<'_>, by: &str, make_film: Option<&MakeFilm<'_>>) -> String {
-    let comparison = &tabulate(subject.results, by, subject.judge);
+    let comparison = &rank_all_settings(subject.results, by, subject.judge);
     let lines = figures::lines(subject, comparison);
     let (names, figures): (Names, _) = if let [setting] = &comparison.settings[..] {
         let ordered = ordered(setting);
@@ -90,7 +90,7 @@ fn page(subject: &Subject<'_>, by: &str, make_film: Option<&MakeFilm<'_>>) -> St
         let (shapes, time) = (figures::shapes(&ordered), figures::time(subject, &ordered));
         (names.collect(), [lines, table, shapes, time].concat())
     } else {
-        let names = best_first(comparison).into_iter().enumerate();
+        let names = comparison.names_best_first().into_iter().enumerate();
         let names = names
             .map(|(line, name)| (name, format!("c{line}")))
             .collect();
@@ -203,15 +203,14 @@ fn answer(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'_>)
         let answer = summary::answer(subject.results, subject.judge);
         return format!("<h1>{}</h1>", coloured(answer.trim_end(), names));
     };
-    let text = compared.text(0, false);
-    let (judge, answer) = text
-        .lines()
-        .next()
-        .and_then(|line| line.split_once(": "))
-        .unwrap_or_default();
-    let (title, rest) = answer.split_once("; ").unwrap_or((answer, ""));
+    let clauses = comparison_text::headline_clauses(&compared);
+    let (judge, title, rest) = (
+        subject.judge.metric.name,
+        &clauses[0],
+        &clauses[1..].join("; "),
+    );
     let best = match &comparison.settings[..] {
-        [setting] if setting.curve().is_none() => figures(subject, setting.ranked()[0]),
+        [setting] if setting.capacity_curve().is_none() => figures(subject, setting.ranked()[0]),
         _ => String::new(),
     };
     let rest = if rest.is_empty() {
@@ -228,7 +227,7 @@ fn answer(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'_>)
 
 /// How well the best alternative does: first how many requests get no answer, then the judge if it can be compared.
 fn figures(subject: &Subject<'_>, best: &Alternative<'_>) -> String {
-    let metric = subject.judge.0;
+    let metric = subject.judge.metric;
     let answered = best
         .point
         .mean(ANSWERED)
@@ -239,7 +238,7 @@ fn figures(subject: &Subject<'_>, best: &Alternative<'_>) -> String {
     let failed = failed.map(|failed| format!("{} get no answer", number::percent(failed, failed)));
     let judged = best
         .estimate
-        .filter(|_| best.finding() == "best")
+        .filter(|_| best.standing == Standing::Best)
         .map(|estimate| {
             let [mean, _] = policies::value(subject, metric, estimate);
             let others = if failed.is_some() && metric.unit == "ms" {
@@ -364,46 +363,17 @@ fn numbers(subject: &Subject<'_>) -> String {
     format!("<details><summary>Numbers as CSV: {name}</summary>{content}</details>\n")
 }
 
-/// The alternatives of the only setting with their classes: the best ones, others, and those that leave many more requests
-/// without an answer or have no steady state, unless nobody is better.
+/// Returns the alternatives of a setting in the order of the table's rows, with their CSS classes.
 fn ordered<'c>(setting: &'c Setting<'_>) -> Ordered<'c> {
-    let (ranked, most) = (setting.ranked(), setting.answering_most());
-    let answered = |alternative: &Alternative<'_>| alternative.point.mean(ANSWERED);
-    let best = answered(ranked[0]);
-    let class = |alternative: &&Alternative<'_>| match alternative.finding() {
-        "best" | "no_difference" => 0,
-        "not_ranked" if most.iter().all(|other| other.name != alternative.name) => 2,
-        _ if best > answered(alternative).map(|own| own + UNANSWERED_MAX) => 2,
-        _ => 1,
+    let class = |grade| match grade {
+        Grade::Good => "good",
+        Grade::Fair => "other",
+        Grade::Bad => "bad",
     };
-    let mut ordered = ranked;
-    ordered.sort_by_cached_key(class);
-    ordered
-        .into_iter()
-        .map(|other| (other, ["good", "other", "bad"][class(&other)]))
+    let graded = setting.graded().into_iter();
+    graded
+        .map(|(alternative, grade)| (alternative, class(grade)))
         .collect()
-}
-
-/// The alternatives of all settings: first those that are best in most settings, then by their mean rank.
-fn best_first<'c>(comparison: &'c Comparison<'_>) -> Vec<&'c str> {
-    let ranked: Vec<_> = comparison.settings.iter().map(Setting::ranked).collect();
-    let leaders: Vec<_> = comparison
-        .settings
-        .iter()
-        .flat_map(Setting::leaders)
-        .collect();
-    let mut names = unique(ranked.iter().flatten().map(|other| other.name.as_str()));
-    names.sort_by_cached_key(|name| {
-        let ranks = ranked
-            .iter()
-            .filter_map(|all| all.iter().position(|one| one.name == *name));
-        let best = leaders.iter().filter(|leader| leader.name == *name).count();
-        (
-            Reverse(best),
-            1_000 * ranks.clone().sum::<usize>() / ranks.count(),
-        )
-    });
-    names
 }
 
 /// Text as HTML shows it, also inside quotes.

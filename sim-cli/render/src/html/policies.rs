@@ -6,8 +6,8 @@ use sim_core::report::Metric;
 
 use super::subject::Subject;
 use super::{Ordered, escape};
-use crate::comparison::Alternative;
 use crate::format::number;
+use lbsim_analysis::comparison::Alternative;
 
 /// Further rows are folded.
 const ROWS_MAX: usize = 10;
@@ -18,9 +18,9 @@ pub fn table(subject: &Subject<'_>, ordered: &Ordered<'_>, by: &str) -> String {
     let mut columns = subject.usual();
     if columns
         .iter()
-        .all(|metric| metric.name != subject.judge.0.name)
+        .all(|metric| metric.name != subject.judge.metric.name)
     {
-        columns.push(subject.judge.0);
+        columns.push(subject.judge.metric);
     }
     let row = |(alternative, class): &(&Alternative<'_>, &str)| {
         let (name, verdict) = (&alternative.name, alternative.point.verdict_word());

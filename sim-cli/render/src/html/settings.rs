@@ -2,8 +2,8 @@
 
 use super::subject::Subject;
 use super::{ANSWERED, Names, escape, short};
-use crate::comparison::{Comparison, Setting};
 use crate::format::number;
+use lbsim_analysis::comparison::{Comparison, Setting};
 
 /// Most rows and columns; the others are in the numbers.
 const ROWS_MAX: usize = 40;
@@ -25,7 +25,7 @@ pub fn table(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'
         format!("<th scope=\"col\" class=\"{class}\">{name}<br><small>{differences}</small></th>")
     });
     let rows = comparison.settings.iter().take(ROWS_MAX);
-    let rows = rows.map(|setting| row(setting, comparison.metric.unit, shown));
+    let rows = rows.map(|setting| row(setting, comparison.ranked_on.metric.unit, shown));
     let left_out = [
         (comparison.settings.len().saturating_sub(ROWS_MAX), "rows"),
         (names.len() - shown.len(), "columns"),
@@ -40,8 +40,8 @@ pub fn table(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'
          In parentheses: no steady state. No answer: the share of requests that failed.{}</p>\n",
         keys.chain(heads).collect::<String>(),
         rows.collect::<String>(),
-        comparison.metric.name,
-        comparison.metric.unit,
+        comparison.ranked_on.metric.name,
+        comparison.ranked_on.metric.unit,
         left_out.collect::<String>()
     )
 }
@@ -100,39 +100,19 @@ fn row(setting: &Setting<'_>, unit: &str, names: &[(&str, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::report::Results;
+    use lbsim_analysis::comparison::fixtures::results_from_csv;
+    use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare};
 
     use super::*;
-    use crate::comparison::tests::example;
-    use crate::comparison::{POLICY, compare, judge};
 
     #[test]
-    fn points_that_fail_say_so() {
-        let run = |p99: Option<f64>, answered: f64, load: f64| {
-            let shares = [
-                ("success_rate", answered),
-                ("ok", answered),
-                ("arrived", 1.0),
-            ];
-            let given = shares.into_iter().chain([("offered_load", load)]);
-            given
-                .chain(p99.map(|p99| ("latency_ms_p99", p99)))
-                .collect::<Vec<_>>()
-        };
-        let runs = [
-            run(Some(10.0), 0.9999, 0.9),
-            run(Some(10.0), 0.1, 0.9),
-            run(None, 0.0, 0.9),
-        ];
-        let points = ["a", "b", "c"].into_iter().zip(&runs);
-        let points = points
-            .map(|(policy, run)| example(policy, &[], &[&run[..]]))
-            .collect();
-        let results = Results {
-            points,
-            ..Results::default()
-        };
-        let comparison = compare(&results, POLICY, judge(&[])).expect("a comparison");
+    fn a_cell_shows_the_error_rate_of_a_failing_point() {
+        let results = results_from_csv(
+            "policy,success_rate,ok,arrived,offered_load,latency_ms_p99\n\
+             a,0.9999,0.9999,1,0.9,10\nb,0.1,0.1,1,0.9,10\nc,0,0,1,0.9,\n",
+        );
+        let comparison =
+            compare(&results, POLICY_KEY, RankingMetric::default()).expect("the policy varies");
         for (name, expected) in [
             ("a", "<td class=\"good\">10</td>"),
             (

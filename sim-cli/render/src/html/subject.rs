@@ -5,7 +5,7 @@ use sim_core::config::Scenario;
 use sim_core::report::MetricId;
 use sim_core::report::{Metric, Point, Results};
 
-use crate::comparison::Judge;
+use lbsim_analysis::comparison::RankingMetric;
 
 /// Metrics of every report, besides the judge.
 pub const SHOWN: [MetricId; 3] = [
@@ -21,25 +21,25 @@ pub struct Subject<'r> {
     pub results: &'r Results,
     /// Warnings, and limits that were met.
     pub notes: &'r str,
-    pub judge: Judge,
+    pub judge: RankingMetric,
     /// The metric of the judge, then those that a sweep names, or else the usual ones.
     pub metrics: Vec<&'static Metric>,
 }
 
 impl<'r> Subject<'r> {
-    pub fn new(results: &'r Results, notes: &'r str, judge: Judge) -> Self {
+    pub fn new(results: &'r Results, notes: &'r str, judge: RankingMetric) -> Self {
         let mut subject = Self {
             results,
             notes,
             judge,
-            metrics: vec![judge.0],
+            metrics: vec![judge.metric],
         };
         let usual = Some(subject.usual()).filter(|_| results.metrics.is_empty());
         let others = usual.unwrap_or_else(|| results.metrics.clone());
         subject.metrics.extend(
             others
                 .into_iter()
-                .filter(|metric| metric.name != judge.0.name),
+                .filter(|metric| metric.name != judge.metric.name),
         );
         subject
     }

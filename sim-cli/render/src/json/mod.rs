@@ -1,4 +1,5 @@
 //! The JSON documents that `--json` prints. The Python module, the MCP server and the web page
 //! read them too.
 
+pub mod comparison;
 pub mod run;

@@ -8,13 +8,13 @@ use sim_core::base::time::seconds;
 use sim_core::config::Scenario;
 use sim_core::report::Results;
 
-use crate::comparison::judge_of;
 use crate::text::run as summary;
+use lbsim_analysis::comparison::RankingMetric;
 
 /// What `lbsim run --json` prints, and the sentence with which the summary begins.
 pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
     let mut object = result_json(results, &assertions::evaluate(results), skipped);
-    object["text"] = summary::answer(results, judge_of(results, &[]))
+    object["text"] = summary::answer(results, RankingMetric::for_results(results, &[]))
         .trim_end()
         .into();
     object

@@ -1,6 +1,7 @@
 //! Describes scenarios, results and conclusions in English, for the terminal.
 
 pub mod assertions;
+pub mod comparison;
 mod limits;
 pub mod run;
 pub mod scenario;

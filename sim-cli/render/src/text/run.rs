@@ -17,9 +17,10 @@ use sim_core::report::stability::BUSY;
 use sim_core::report::worst::{Worst, worst};
 use sim_core::report::{METRICS, Metric, Point, Results};
 
+use super::comparison;
 use super::{assertions, limits, scenario as fleet, tiers};
-use crate::comparison::{Judge, LATE_MOST, POLICY, compare};
 use crate::format::{self, chart, metrics, number};
+use lbsim_analysis::comparison::{LATE_RATIO_LIMIT, POLICY_KEY, RankingMetric, compare};
 
 /// Stands after comparisons without faults: in an outage the worst may be best.
 pub const CALM: &str = "all this holds while nothing breaks: `lbsim drill` tries what may\n";
@@ -101,19 +102,26 @@ pub fn notes(results: &Results, skipped: &[SkippedLines]) -> String {
 }
 
 /// Which policy is best, or how well the only one does.
-pub fn answer(results: &Results, judge: Judge) -> String {
+pub fn answer(results: &Results, judge: RankingMetric) -> String {
     let goal = goal(&results.points).unwrap_or_default();
     if let [point] = &results.points[..] {
-        return format!("{goal}{}: {}\n", point.policy, one(point, judge.0));
+        return format!("{goal}{}: {}\n", point.policy, one(point, judge.metric));
     }
-    let compared = compare(results, POLICY, judge);
-    goal + &compared.map_or_else(|error| error, |compared| compared.text(1, false))
+    let compared = compare(results, POLICY_KEY, judge);
+    goal + &compared.map_or_else(
+        |error| comparison::describe_error(&error),
+        |compared| comparison::summary(&compared, 1),
+    )
 }
 
 /// Whether today's policy, the first, keeps `workload.goals`, and which others do.
 fn goal(points: &[Point]) -> Option<String> {
     let (today, others) = points.split_first()?;
-    let keeps = |point: &Point| point.late_share().is_some_and(|late| late < LATE_MOST);
+    let keeps = |point: &Point| {
+        point
+            .late_share()
+            .is_some_and(|late| late < LATE_RATIO_LIMIT)
+    };
     let in_time = |point: &Point| Some(format!("{:.1} %", 100.0 * (1.0 - point.late_share()?)));
     let those = |kept: bool, title: &str| {
         let those = others.iter().filter(|other| keeps(other) == kept);

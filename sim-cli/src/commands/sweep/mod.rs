@@ -10,8 +10,8 @@ use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::sweep::replications::Shard;
 use bench_harness::{folder, memory};
+use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::scenario::read;
-use lbsim_render::comparison::judge_of;
 use lbsim_render::error::CliError;
 use lbsim_render::html;
 use serde_json::{Map, json};
@@ -54,7 +54,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
                 html,
                 &results,
                 "",
-                judge_of(&results, &results.metrics),
+                RankingMetric::for_results(&results, &results.metrics),
                 None,
                 None,
             )?;

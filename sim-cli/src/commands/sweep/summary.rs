@@ -7,8 +7,9 @@ use bench_harness::json::point_json;
 use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
 use comfy_table::Table;
-use lbsim_render::comparison::{METRIC, POLICY, compare, judge_of, key};
+use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare, comparison_key};
 use lbsim_render::format::{metrics, number, table};
+use lbsim_render::text::comparison;
 use serde_json::{Map, Value, json};
 use sim_core::report::MetricId;
 use sim_core::report::{Metric, Point, Results};
@@ -22,7 +23,11 @@ const ROWS_MAX: usize = 48;
 /// Most settings whose best policy is named.
 const SETTINGS_MAX: usize = 12;
 /// Metrics shown unless the sweep file names its own, before those that are about the scenario.
-const DEFAULT: [MetricId; 3] = [METRIC, MetricId::SuccessRate, MetricId::LatencyMsMean];
+const DEFAULT: [MetricId; 3] = [
+    MetricId::LatencyMsP99,
+    MetricId::SuccessRate,
+    MetricId::LatencyMsMean,
+];
 /// Widest table where no terminal says how much room there is [characters].
 const WIDTH: usize = 120;
 const FAILURES_MAX: usize = 5;
@@ -75,7 +80,7 @@ fn legend(plan: &Plan) -> String {
     let long = plan
         .file
         .keys()
-        .filter(|axis| axis.key != POLICY)
+        .filter(|axis| axis.key != POLICY_KEY)
         .flat_map(|axis| {
             let texts = (1..)
                 .zip(&axis.texts)
@@ -132,9 +137,13 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
             "\n{failed} of {runs} runs failed: column `error` of runs.csv says why"
         );
     }
-    let by = key(results, None).unwrap_or(POLICY);
-    if let Ok(best) = compare(results, by, judge_of(results, &results.metrics)) {
-        let _ = write!(text, "\n{}", best.text(SETTINGS_MAX, false));
+    let by = comparison_key(results, None).unwrap_or(POLICY_KEY);
+    if let Ok(best) = compare(
+        results,
+        by,
+        RankingMetric::for_results(results, &results.metrics),
+    ) {
+        let _ = write!(text, "\n{}", comparison::summary(&best, SETTINGS_MAX));
     }
     let out = out.display();
     text + &format!("\nfiles are in {out}; more on who wins where: lbsim compare {out}\n")
@@ -163,7 +172,7 @@ fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
     let header = axes
         .iter()
         .map(|axis| results.axes[*axis].as_str())
-        .chain([POLICY]);
+        .chain([POLICY_KEY]);
     table.set_header(
         header
             .chain(metrics.iter().map(|metric| metric.name))

@@ -6,7 +6,7 @@ pub mod target; // how many replications are enough // which alternative is best
 /// Confidence of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
 pub struct Interval {
     pub mean: f64,
     /// `None` for a single value: its spread is unknown, not 0.
@@ -39,7 +39,7 @@ pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
     })
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
 pub struct PairedDifference {
     /// Of `value - baseline`.
     pub interval: Interval,

@@ -11,7 +11,8 @@
 
 use super::{CONFIDENCE, PairedDifference, paired_difference, pairs};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Direction {
     Less,
     More,

@@ -1,0 +1,75 @@
+//! Builds results from invented metrics, for the tests of this crate and of `lbsim-render`.
+
+use std::sync::Arc;
+
+use sim_core::config::Scenario;
+use sim_core::report::results::{Figures, Run};
+use sim_core::report::{MetricId, Point, Results};
+
+/// One server at half load for one second, without faults.
+const SCENARIO: &str = "name = 'example'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
+                        servers = [{ capacity = 1, service.constant.mean = '10ms' }]";
+
+/// Builds results from CSV text with one row per run.
+///
+/// The columns before `policy` are axes, and those after it are metrics. Consecutive rows with the
+/// same axis values and policy are replications of one point. An empty cell is an unknown value,
+/// and a row without any value is a run that failed.
+pub fn results_from_csv(csv: &str) -> Results {
+    let scenario = Scenario::parse(SCENARIO, &[], &|_| Err(String::new()));
+    let scenario = Arc::new(scenario.expect("the scenario is valid"));
+    let mut rows = csv
+        .lines()
+        .map(|line| line.split(',').map(str::to_owned).collect::<Vec<_>>());
+    let header = rows.next().expect("the CSV has a header");
+    let policy_column = header.iter().position(|name| name == "policy");
+    let policy_column = policy_column.expect("the CSV has a policy column");
+    let mut points: Vec<Point> = Vec::new();
+    for row in rows {
+        let (values, policy) = (&row[..policy_column], &row[policy_column]);
+        let is_same_point = |point: &Point| point.policy == *policy && point.values == values;
+        if !points.last().is_some_and(is_same_point) {
+            points.push(Point {
+                values: values.to_vec(),
+                ..Point::new(Arc::clone(&scenario), 0, policy.clone())
+            });
+        }
+        let cells = header.iter().zip(&row).skip(policy_column + 1);
+        let metrics: Vec<(MetricId, f64)> = cells
+            .filter(|(_, cell)| !cell.is_empty())
+            .map(|(name, cell)| {
+                (
+                    MetricId::from_name(name).expect(name),
+                    cell.parse().expect(cell),
+                )
+            })
+            .collect();
+        let outcome = if metrics.is_empty() {
+            Err("it failed".to_owned())
+        } else {
+            Ok(Figures::from_values(metrics))
+        };
+        let runs = &mut points.last_mut().expect("a point was added").runs;
+        runs.push(Run {
+            replication: runs.len() as u32,
+            outcome,
+            details: None,
+        });
+    }
+    Results {
+        axes: header[..policy_column].to_vec(),
+        points,
+        ..Results::default()
+    }
+}
+
+/// Gives every point a goal of 500 ms for the first token, and a measurement window of one second.
+/// The metrics `goodput_per_s` and `arrived` then determine the fraction of late requests.
+pub fn add_latency_goal(results: &mut Results) {
+    for point in &mut results.points {
+        let scenario = Arc::make_mut(&mut point.scenario);
+        scenario.warmup_ns = 0;
+        let goals = scenario.workload.goals.get_or_insert_default();
+        goals.first_token_ns = Some(500_000_000);
+    }
+}
