@@ -1,8 +1,10 @@
 //! Sorts the events of one tick.
 //!
-//! Keys are offsets into the tick, close to uniform. So records are distributed into as many buckets as there are
-//! records, and an insertion sort finishes: O(n) expected, and stable.
+//! The sort keys are time offsets within the tick, which are nearly uniform. The records are
+//! therefore distributed into about one bucket per record, and an insertion sort finishes the job.
+//! The sort is stable and takes O(n) expected time.
 
+/// A bucket sort that keeps its buffers between calls, so that it does not allocate per tick.
 #[derive(Clone, Debug, Default)]
 pub struct Sorter<T> {
     /// End of each bucket in `sorted`, if the last sort used buckets.
@@ -11,11 +13,13 @@ pub struct Sorter<T> {
     len: usize,
 }
 
-/// Up to so many records the insertion sort alone is faster.
-const SMALL: usize = 12;
+/// Up to this many records, an insertion sort alone is faster than bucketing first.
+const MAX_INSERTION_SORT_LEN: usize = 12;
 
 impl<T: Copy + Default> Sorter<T> {
-    /// Sorts copies of the records by `less`, whose first criterion is `key`. Keys are below `span`.
+    /// Copies the records of `inbox` and returns them sorted by `less`.
+    ///
+    /// `less` must compare `key` first. All keys must be below `span`.
     #[inline]
     pub fn sort(
         &mut self,
@@ -27,20 +31,24 @@ impl<T: Copy + Default> Sorter<T> {
         let len = inbox.clone().count();
         let buckets = len.next_power_of_two();
         // floor(key * scale / 2^32) < buckets for every key < span: scale is rounded down.
-        let scale = if len > SMALL {
+        let scale = if len > MAX_INSERTION_SORT_LEN {
             ((buckets as u64) << 32) / span
         } else {
             0
         };
         let bucket = |record: &T| ((u64::from(key(record)) * scale) >> 32) as usize;
-        self.sort_into((inbox, len), buckets, bucket, less)
+        self.sort_into(inbox, len, buckets, bucket, less)
     }
 
-    /// The same for so many records, with given buckets: `less` never orders a record before one of a lower bucket.
+    /// Sorts the `len` records of `inbox` by `less`, with buckets that the caller assigns.
+    ///
+    /// `bucket` returns an index below `buckets`. `less` must never order a record before one in a
+    /// lower bucket.
     #[inline]
     pub fn sort_into(
         &mut self,
-        (inbox, len): (impl Iterator<Item = T> + Clone, usize),
+        inbox: impl Iterator<Item = T> + Clone,
+        len: usize,
         buckets: usize,
         bucket: impl Fn(&T) -> usize,
         less: impl Fn(&T, &T) -> bool,
@@ -50,13 +58,13 @@ impl<T: Copy + Default> Sorter<T> {
             self.sorted.resize(len, T::default());
         }
         self.ends.clear();
-        if len > SMALL {
+        if len > MAX_INSERTION_SORT_LEN {
             self.scatter(inbox, buckets, bucket);
         } else {
-            let mut places = self.sorted.iter_mut();
+            let mut cells = self.sorted.iter_mut();
             inbox.clone().for_each(|record| {
-                if let Some(place) = places.next() {
-                    *place = record;
+                if let Some(cell) = cells.next() {
+                    *cell = record;
                 }
             });
         }
@@ -65,15 +73,18 @@ impl<T: Copy + Default> Sorter<T> {
         sorted
     }
 
+    /// Discards the result of the last sort.
     pub fn clear(&mut self) {
         self.len = 0;
     }
 
+    /// Returns the result of the last sort.
     #[inline]
     pub fn sorted(&self) -> &[T] {
         &self.sorted[..self.len]
     }
 
+    /// Copies the records into `sorted`, grouped by bucket (a counting sort).
     #[inline]
     fn scatter(
         &mut self,
@@ -99,18 +110,18 @@ impl<T: Copy + Default> Sorter<T> {
     }
 }
 
-/// The first `sorted` records are in order already.
+/// Sorts `records` by `less`, given that the first `sorted` of them are already in order.
 #[inline]
 pub fn insertion_sort<T: Copy>(records: &mut [T], sorted: usize, less: impl Fn(&T, &T) -> bool) {
     for i in sorted.max(1)..records.len() {
         let (sorted, rest) = records.split_at_mut(i);
-        let (Some(last), Some(place)) = (sorted.last_mut(), rest.first_mut()) else {
+        let (Some(last), Some(cell)) = (sorted.last_mut(), rest.first_mut()) else {
             return;
         };
-        if !less(place, last) {
-            continue; // Nearly always, because of the buckets.
+        if !less(cell, last) {
+            continue; // The usual case, because the buckets are already in order.
         }
-        let record = std::mem::replace(place, *last);
+        let record = std::mem::replace(cell, *last);
         let mut hole = i - 1;
         while hole > 0 && less(&record, &sorted[hole - 1]) {
             sorted[hole] = sorted[hole - 1];

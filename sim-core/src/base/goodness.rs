@@ -1,10 +1,14 @@
-//! Goodness-of-fit tests. A correct sampler exceeds each bound with a probability of about 1e-6.
+//! Goodness-of-fit assertions for testing samplers.
+//!
+//! A correct sampler exceeds each bound with a probability of about 1e-6.
 
 /// Two-sided 1e-6 quantile of the normal distribution.
 pub const Z: f64 = 4.892;
 
-/// Asserts that `values` are uniform samples of `[0, 1]`: Kolmogorov-Smirnov, and the share below several levels, because
-/// that test does not see the tails.
+/// Asserts that `values` are uniform samples of `[0, 1]`.
+///
+/// The Kolmogorov-Smirnov test is insensitive to the tails, so the fraction of values below several
+/// levels is checked as well.
 pub fn assert_uniform(mut values: Vec<f64>) {
     values.sort_by(f64::total_cmp);
     let n = values.len() as f64;
@@ -34,7 +38,7 @@ pub fn assert_uniform(mut values: Vec<f64>) {
     }
 }
 
-/// Asserts mean and variance, with the standard errors of the sample.
+/// Asserts that `values` have the given mean and variance, within [`Z`] standard errors.
 pub fn assert_moments(values: &[f64], mean: f64, variance: f64) {
     let n = values.len() as f64;
     let moment =
@@ -42,14 +46,14 @@ pub fn assert_moments(values: &[f64], mean: f64, variance: f64) {
     let (sample_mean, sample_variance) = (moment(0.0, 1), moment(mean, 2));
     let mean_error = (sample_variance / n).sqrt();
     let variance_error = ((moment(mean, 4) - sample_variance.powi(2)).max(0.0) / n).sqrt();
-    for (found, expected, error) in [
+    for (actual, expected, error) in [
         (sample_mean, mean, mean_error),
         (sample_variance, variance, variance_error),
     ] {
-        let is_near = (found - expected).abs() <= Z * error + 1e-9 * mean.abs();
+        let is_near = (actual - expected).abs() <= Z * error + 1e-9 * mean.abs();
         assert!(
             is_near,
-            "mean or variance {found}, expected {expected} +- {error}"
+            "mean or variance {actual}, expected {expected} +- {error}"
         );
     }
 }

@@ -1,15 +1,16 @@
-//! Indices of servers and load balancers, as types of their own: one cannot be mistaken for the other.
+//! Typed indices of servers and nodes, so that the compiler rejects a mix-up.
 
-/// Position among all servers of the scenario, groups in file order.
+/// Index of a server among all servers of the scenario. Server groups are numbered in file order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub u32);
 
 impl ServerId {
+    /// Returns the ID as an index into per-server arrays.
     pub const fn index(self) -> usize {
         self.0 as usize
     }
 }
 
-/// Position among all load balancers of the scenario.
+/// Index of a node (load balancer) among all nodes of the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u32);

@@ -1,24 +1,25 @@
-//! A compact log-linear table of durations, filled on the hot path and turned into an HDR histogram at the end.
+//! A compact latency histogram for the hot path.
 //!
-//! Buckets are those of an HDR histogram with 3 significant digits (Gil Tene), so the conversion is exact. Recording
-//! takes a dozen instructions, and the table is only as long as its largest value needs.
+//! The buckets are those of an HDR histogram (Gil Tene) with 3 significant digits, so the
+//! conversion to `hdrhistogram` at the end of a run is exact. Recording takes about a dozen
+//! instructions. The table grows only as far as its largest value requires.
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::time::Nanos;
 
-/// Buckets an octave: 2^10 makes a bucket at most 1/1024 of its value wide.
+/// Base-2 logarithm of the number of buckets per octave (a doubling of the duration).
 const OCTAVE_BITS: u32 = 10;
 const OCTAVE: usize = 1 << OCTAVE_BITS;
-/// Widest bucket, as a share of its value.
+/// Maximum width of a bucket, as a fraction of its value.
 pub const RESOLUTION: f64 = 1.0 / OCTAVE as f64;
 
-/// Durations, counted in buckets no wider than 0.1 % of their value. Below 2048 ns each value has its own bucket.
+/// A histogram of durations whose buckets are at most 0.1% wide. Values below 2,048 ns are exact.
 ///
 /// Invariants:
-/// 1. `counts` ends with the octave of `max_ns`; it is empty if nothing was recorded. So tables of the same durations
-///    are equal.
+/// 1. `counts` ends with the octave of `max_ns`, and is empty if nothing was recorded. Histograms
+///    of the same durations therefore compare equal.
 /// 2. `counts[bucket_of(max_ns)] > 0` unless `counts` is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LatencyTable {
@@ -26,7 +27,9 @@ pub struct LatencyTable {
     max_ns: Nanos,
 }
 
-/// The bucket of a duration: itself below 2^11; each further octave drops one more low bit.
+/// Returns the bucket index of a duration.
+///
+/// Below 2^11 ns, the index is the duration itself. Each further octave drops one more low bit.
 #[inline]
 pub const fn bucket_of(ns: Nanos) -> usize {
     // The low bits are set so that short durations drop no bit, without a branch.
@@ -34,7 +37,7 @@ pub const fn bucket_of(ns: Nanos) -> usize {
     ((dropped_bits as usize) << OCTAVE_BITS) + (ns >> dropped_bits) as usize
 }
 
-/// The largest duration of a bucket.
+/// Returns the largest duration that falls into `bucket`.
 pub const fn highest_of(bucket: usize) -> Nanos {
     let dropped_bits = (bucket >> OCTAVE_BITS).saturating_sub(1);
     let kept = (bucket - (dropped_bits << OCTAVE_BITS)) as u64;
@@ -42,6 +45,7 @@ pub const fn highest_of(bucket: usize) -> Nanos {
 }
 
 impl LatencyTable {
+    /// Records one duration and returns its bucket index.
     #[inline]
     pub fn record(&mut self, ns: Nanos) -> usize {
         let bucket = bucket_of(ns);
@@ -53,12 +57,14 @@ impl LatencyTable {
         bucket
     }
 
-    /// Records many durations and calls `each` with every bucket; returns their sum [ns].
+    /// Records all `durations` and returns their sum in nanoseconds.
+    ///
+    /// Calls `on_bucket` with the bucket index of each duration.
     #[inline]
     pub fn record_all(
         &mut self,
         durations: impl Iterator<Item = Nanos>,
-        mut each: impl FnMut(usize),
+        mut on_bucket: impl FnMut(usize),
     ) -> u128 {
         let (mut sum_ns, mut max_ns) = (0_u64, self.max_ns);
         let mut counts = &mut self.counts[..];
@@ -72,17 +78,18 @@ impl LatencyTable {
                 self.record_longest(bucket);
                 counts = &mut self.counts[..];
             }
-            each(bucket);
+            on_bucket(bucket);
         }
         self.max_ns = max_ns;
         sum_ns.into()
     }
 
+    /// Grows the table to include `bucket`, and counts one duration in it.
     #[cold]
     fn record_longest(&mut self, bucket: usize) {
         let length = (bucket | (OCTAVE - 1)) + 1;
         if self.counts.is_empty() {
-            // Not `resize`: pages of short durations are never touched.
+            // Unlike `resize`, a zeroed allocation never touches the pages of unused buckets.
             self.counts = vec![0; length];
         } else {
             self.counts.resize(length, 0);
@@ -90,38 +97,41 @@ impl LatencyTable {
         self.counts[bucket] += 1;
     }
 
+    /// Adds all durations of `other` to this histogram.
     pub fn merge(&mut self, other: &Self) {
         let length = self.counts.len().max(other.counts.len());
         self.counts.resize(length, 0);
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
+        for (count, other_count) in self.counts.iter_mut().zip(&other.counts) {
+            *count += other_count;
         }
         self.max_ns = self.max_ns.max(other.max_ns);
     }
 
-    /// Number of durations. O(buckets).
+    /// Returns the number of recorded durations. Takes O(buckets) time.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// Share of the durations that are longer.
+    /// Returns the fraction of durations in buckets above that of `ns`, or 0 if there are none.
     pub fn share_above(&self, ns: Nanos) -> f64 {
         self.counts.iter().skip(bucket_of(ns) + 1).sum::<u64>() as f64 / self.count().max(1) as f64
     }
 
+    /// Returns whether no duration was recorded.
     pub const fn is_empty(&self) -> bool {
         self.counts.is_empty()
     }
 
-    /// The longest duration, exactly [ns]; 0 if there is none.
+    /// Returns the exact longest duration, or 0 if none was recorded.
     pub const fn max_ns(&self) -> Nanos {
         self.max_ns
     }
 
-    /// The `q` quantile [ns], `None` without durations. O(buckets).
+    /// Returns the `q` quantile, or `None` if the histogram is empty. Takes O(buckets) time.
     ///
-    /// As in `HdrHistogram`: the end of the first bucket up to which at least `ceil(q * n)` of the n durations are
-    /// counted. So it is never too low, and too high by less than 0.1 %; but never above the longest duration.
+    /// As in `HdrHistogram`, the result is the upper end of the first bucket at which at least
+    /// `ceil(q * n)` of the `n` durations are counted. It is never too low, and less than 0.1% too
+    /// high. Unlike in `HdrHistogram`, it never exceeds the longest duration.
     pub fn quantile_ns(&self, q: f64) -> Option<Nanos> {
         let wanted = ((q.clamp(0.0, 1.0) * self.count() as f64).ceil() as u64).max(1);
         let mut counted = 0;
@@ -132,6 +142,7 @@ impl LatencyTable {
         bucket.map(|bucket| highest_of(bucket).min(self.max_ns))
     }
 
+    /// Converts to an HDR histogram of nanoseconds with 3 significant digits.
     pub fn to_histogram(&self) -> Histogram<u64> {
         let mut histogram =
             Histogram::new_with_max(self.max_ns.max(2), 3).expect("3 digits and 2 are in range");
@@ -155,13 +166,13 @@ mod tests {
     use crate::base::latency_table::*;
     use crate::base::rng::{Purpose, Rng, stream};
 
-    /// Goal: quantiles equal those of hdrhistogram, except that ours end at the longest duration.
+    /// The only intended difference is that our quantiles are capped at the longest duration.
     #[test]
     fn tables_equal_hdrhistogram_however_they_are_filled() {
         assert_eq!(LatencyTable::default().quantile_ns(0.5), None);
         for seed in 0..64 {
             let mut stream = stream(seed, 0, Purpose::Demand, 0);
-            // Durations of all magnitudes up to `bits` bits. Their sum has 64 at most.
+            // Durations of all magnitudes up to `bits` bits, so that their sum fits in 64 bits.
             let bits = 1 + stream.next_u64() % 52;
             let length = 1 + stream.next_u64() % 3_000;
             let mut draw = || (stream.next_u64() >> (64 - bits)) >> (stream.next_u64() % bits);

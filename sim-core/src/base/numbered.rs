@@ -1,78 +1,86 @@
-//! Values by numbers that count up, most of which leave soon: O(1) for those.
+//! A map keyed by increasing sequence numbers, such as request IDs.
+//!
+//! Most values are removed soon after they are inserted. They live in a ring buffer, with O(1)
+//! access. A value that stays until a newer one needs its cell moves to a B-tree.
 
 use std::collections::BTreeMap;
 
-/// Places for each value, at most.
-const ROOM: usize = 4;
+/// The ring stops doubling at this many cells per value, so that old values cannot inflate it.
+const MAX_CELLS_PER_VALUE: usize = 4;
 
+/// A map from increasing `u32` sequence numbers to values.
 #[derive(Clone, Debug)]
 pub struct Numbered<T> {
-    /// By number, modulo a power of two.
-    places: Vec<Option<(u32, T)>>,
-    /// Those that newer ones have displaced.
-    old: BTreeMap<u32, T>,
+    /// The ring buffer, indexed by sequence number modulo its length, which is a power of two.
+    cells: Vec<Option<(u32, T)>>,
+    /// Values whose cell was taken by a newer value.
+    displaced: BTreeMap<u32, T>,
     len: usize,
 }
 
 impl<T: Copy> Default for Numbered<T> {
     fn default() -> Self {
         Self {
-            places: vec![None],
-            old: BTreeMap::new(),
+            cells: vec![None],
+            displaced: BTreeMap::new(),
             len: 0,
         }
     }
 }
 
 impl<T: Copy> Numbered<T> {
-    const fn place(&self, number: u32) -> usize {
-        number as usize & (self.places.len() - 1)
+    const fn cell_index(&self, number: u32) -> usize {
+        number as usize & (self.cells.len() - 1)
     }
 
-    /// The number must be new.
+    /// Inserts a value. `number` must not be in the map.
     pub fn insert(&mut self, number: u32, value: T) {
         self.len += 1;
-        if self.places[self.place(number)].is_some() && self.places.len() < ROOM * self.len {
-            self.places.extend_from_within(..);
-            // Of the two copies of each, one is at its place.
-            let mask = self.places.len() - 1;
-            for (place, own) in self.places.iter_mut().enumerate() {
-                own.take_if(|(number, _)| *number as usize & mask != place);
+        if self.cells[self.cell_index(number)].is_some()
+            && self.cells.len() < MAX_CELLS_PER_VALUE * self.len
+        {
+            self.cells.extend_from_within(..);
+            // Doubling copied every value. Keep only the copy that is in the right cell.
+            let mask = self.cells.len() - 1;
+            for (cell_index, cell) in self.cells.iter_mut().enumerate() {
+                cell.take_if(|(number, _)| *number as usize & mask != cell_index);
             }
         }
-        let place = self.place(number);
-        if let Some((number, value)) = self.places[place].replace((number, value)) {
-            self.old.insert(number, value);
+        let cell_index = self.cell_index(number);
+        if let Some((number, value)) = self.cells[cell_index].replace((number, value)) {
+            self.displaced.insert(number, value);
         }
     }
 
+    /// Returns the value with this sequence number, if there is one.
     #[inline]
     pub fn get_mut(&mut self, number: u32) -> Option<&mut T> {
-        let place = self.place(number);
-        match &mut self.places[place] {
-            Some((own, value)) if *own == number => Some(value),
-            _ => self.old.get_mut(&number),
+        let cell_index = self.cell_index(number);
+        match &mut self.cells[cell_index] {
+            Some((stored, value)) if *stored == number => Some(value),
+            _ => self.displaced.get_mut(&number),
         }
     }
 
+    /// Removes and returns the value with this sequence number, if there is one.
     #[inline]
     pub fn remove(&mut self, number: u32) -> Option<T> {
-        let place = self.place(number);
-        let found = self.places[place].take_if(|(own, _)| *own == number);
-        let value = found
+        let cell_index = self.cell_index(number);
+        let removed = self.cells[cell_index].take_if(|(stored, _)| *stored == number);
+        let value = removed
             .map(|(_, value)| value)
-            .or_else(|| self.old.remove(&number))?;
+            .or_else(|| self.displaced.remove(&number))?;
         self.len -= 1;
         Some(value)
     }
 
-    /// In no particular order.
+    /// Iterates over the values in no particular order.
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        self.places
+        self.cells
             .iter()
             .flatten()
             .map(|(_, value)| value)
-            .chain(self.old.values())
+            .chain(self.displaced.values())
     }
 }
 
@@ -81,20 +89,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_that_stay_are_found_and_take_no_more_room_than_others() {
-        let mut all = Numbered::default();
+    fn long_lived_values_stay_accessible_without_inflating_the_ring() {
+        let mut map = Numbered::default();
         for number in 0..10_000 {
-            all.insert(number, number);
+            map.insert(number, number);
             if let Some(earlier) = number.checked_sub(20).filter(|earlier| earlier % 1_000 > 0) {
-                assert_eq!(all.remove(earlier), Some(earlier));
-                assert_eq!(all.get_mut(earlier), None);
+                assert_eq!(map.remove(earlier), Some(earlier));
+                assert_eq!(map.get_mut(earlier), None);
             }
         }
         assert_eq!(
-            (all.values().count(), all.get_mut(0).copied()),
+            (map.values().count(), map.get_mut(0).copied()),
             (30, Some(0))
         );
-        assert_eq!((all.remove(3_000), all.remove(3_000)), (Some(3_000), None));
-        assert!(all.places.len() <= 2 * ROOM * 30);
+        assert_eq!((map.remove(3_000), map.remove(3_000)), (Some(3_000), None));
+        assert!(map.cells.len() <= 2 * MAX_CELLS_PER_VALUE * 30);
     }
 }

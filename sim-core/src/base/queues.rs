@@ -1,46 +1,58 @@
-//! The item with the least key that has had it for longest, while single keys change.
+//! A priority queue for items whose keys take few distinct values, such as connection counts.
 //!
-//! O(1) for a change, where an item mostly moves to the next key and gets the highest rank so far; otherwise O(keys).
+//! Items with the same key form a bucket, ordered by rank. If the rank is a counter, the first item
+//! is the one that has had the smallest key for the longest time.
+//!
+//! An update takes O(1) time if the item moves to a neighboring key and gets the highest rank so
+//! far. Otherwise it searches the keys and then the bucket linearly.
 
 use super::tournament::ordered;
 
-/// Items in the order of key, rank and number: a ring for each key, and a ring of their heads. Rings have no ends that need a branch.
+/// Items ordered by key, then rank, then index.
+///
+/// Each bucket is a circular linked list with a head, and the heads form another circular list in
+/// key order. Circular lists need no branches for their ends.
 #[derive(Clone, Debug)]
 pub struct Queues {
-    /// The items, then the heads. The first head has no members: it stands between the highest key and the least one.
+    /// List nodes: first the items, then one for each head.
     members: Vec<Member>,
+    /// Number of items, which is also the index in `members` of the node of head 0.
     items: u32,
-    /// Only those with members are in their ring.
+    /// Bucket heads. Head 0 is a sentinel between the highest key and the lowest. Only the heads of
+    /// non-empty buckets are linked.
     heads: Vec<Head>,
+    /// Indices of the heads that can be reused.
     unused: Vec<u32>,
 }
 
+/// A node in the circular list of one bucket.
 #[derive(Clone, Copy, Debug, Default)]
 struct Member {
     rank: u64,
     before: u32,
     after: u32,
-    /// 0: it has no key.
+    /// Index of the bucket's head, or 0 if the item has no key.
     head: u32,
 }
 
+/// A node in the circular list of buckets.
 #[derive(Clone, Copy, Debug, Default)]
 struct Head {
-    /// As [`ordered`].
+    /// The bucket's key, encoded by [`to_ordered_bits`].
     key: u64,
     lower: u32,
     higher: u32,
 }
 
-const OUT: u64 = u64::MAX;
+const NO_KEY: u64 = u64::MAX;
 
 impl Queues {
-    /// For the items `0..items`, all without a key.
+    /// Creates a queue for the items `0..items`. No item has a key yet.
     pub fn new(items: usize) -> Self {
         let (members, heads) = (
             vec![Member::default(); items + 1],
             vec![Head {
-                key: OUT,
+                key: NO_KEY,
                 ..Head::default()
             }],
         );
@@ -52,15 +64,17 @@ impl Queues {
         }
     }
 
-    /// Gives an item a key and a rank, or neither. Returns whether it had others.
+    /// Sets the `(key, rank)` of an item, or removes the item from the queue for `None`.
+    ///
+    /// Returns whether anything changed.
     #[inline]
     pub fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
-        let (key, rank) = new.map_or((OUT, 0), |(key, rank)| (ordered(key), rank));
+        let (key, rank) = new.map_or((NO_KEY, 0), |(key, rank)| (ordered(key), rank));
         let old = self.members[item as usize];
         if (self.heads[old.head as usize].key, old.rank) == (key, rank) {
             return false;
         }
-        let head = if key == OUT {
+        let head = if key == NO_KEY {
             0
         } else {
             self.head(key, old.head)
@@ -77,7 +91,7 @@ impl Queues {
         if head != 0 {
             after = self.items + head;
             before = self.members[after as usize].before;
-            // A head has the rank 0.
+            // Search backward from the end. The head has rank 0, so the search stops there.
             while let Member {
                 rank: other,
                 before: next,
@@ -101,21 +115,22 @@ impl Queues {
         true
     }
 
+    /// Returns the item with the smallest key, rank and index, or `None` if no item has a key.
     pub fn first(&self) -> Option<u32> {
         let least = self.heads[0].higher;
         (least != 0).then(|| self.members[(self.items + least) as usize].after)
     }
 
-    /// The head of a key, which is added if there is none. The search begins at `at`.
+    /// Returns the head for `key`, and adds one if there is none. The search starts at head `at`.
     #[inline]
     fn head(&mut self, key: u64, mut at: u32) -> u32 {
         let heads = &self.heads[..];
         let Head {
-            key: own,
+            key: start_key,
             lower,
             higher,
         } = heads[at as usize];
-        let next = std::hint::select_unpredictable(key < own, lower, higher);
+        let next = std::hint::select_unpredictable(key < start_key, lower, higher);
         if heads[next as usize].key == key {
             return next;
         }
@@ -135,6 +150,7 @@ impl Queues {
         }
     }
 
+    /// Adds the head of an empty bucket for `key`, just below the head `higher`.
     fn add_head(&mut self, key: u64, higher: u32) -> u32 {
         let head = self.unused.pop().unwrap_or_else(|| {
             self.members.push(Member::default());
@@ -166,25 +182,25 @@ mod tests {
     use crate::base::rng::{Purpose, RngExt, stream};
 
     #[test]
-    fn the_first_is_the_one_that_a_scan_finds() {
+    fn the_first_item_matches_a_linear_scan() {
         let mut rng = stream(1, 0, Purpose::Policy, 0);
-        let (mut queues, mut all) = (Queues::new(9), [None; 9]);
+        let (mut queue, mut entries) = (Queues::new(9), [None; 9]);
         for _ in 0..5_000 {
             let item = rng.random_range(0..9);
             let new = rng
                 .random_bool(0.7)
                 .then(|| (rng.random_range(0..3), rng.random_range(0..4)));
-            let changes = std::mem::replace(&mut all[item as usize], new) != new;
+            let changes = std::mem::replace(&mut entries[item as usize], new) != new;
             assert_eq!(
-                queues.set(item, new.map(|(key, rank)| (f64::from(key), rank))),
+                queue.set(item, new.map(|(key, rank)| (f64::from(key), rank))),
                 changes
             );
-            let first = all
+            let first = entries
                 .iter()
                 .zip(0..)
-                .filter_map(|(own, item)| Some(((*own)?, item)))
+                .filter_map(|(entry, item)| Some(((*entry)?, item)))
                 .min();
-            assert_eq!(queues.first(), first.map(|(_, item)| item));
+            assert_eq!(queue.first(), first.map(|(_, item)| item));
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Entries by name, in the order of their last use.
+//! A map that keeps its entries in least-recently-used order.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "nobody goes through the map: `entries` have the order"
+    reason = "the map is never iterated; the order comes from `entries`"
 )]
 
 use std::collections::HashMap;
@@ -10,30 +10,37 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use super::rng::mix;
 
-/// Beyond both ends.
-const NOBODY: u32 = u32::MAX;
+/// The link past either end of the list.
+const NO_ENTRY: u32 = u32::MAX;
+
+/// Positions in a pair of links.
+const OLDER: usize = 0;
+const NEWER: usize = 1;
 
 #[derive(Clone, Debug)]
-struct Entry<T> {
-    name: u64,
+struct LruEntry<T> {
+    key: u64,
     value: T,
-    /// The next older and newer entry.
-    beside: [u32; 2],
+    /// Indices of the next older and the next newer entry, at [`OLDER`] and [`NEWER`].
+    neighbors: [u32; 2],
 }
 
-/// The hash of a name. A chat has dozens of parts, and a tree took a third of the time to find them.
+/// A cheap, deterministic hasher for keys.
+///
+/// An LLM chat has dozens of cache keys. With a B-tree, looking them up took a third of the run
+/// time.
 #[derive(Default)]
-struct Mixed(u64);
+struct KeyHasher(u64);
 
-impl Hasher for Mixed {
+impl Hasher for KeyHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.0 = bytes
             .iter()
             .fold(self.0, |hash, byte| mix(hash ^ u64::from(*byte)));
     }
 
-    fn write_u64(&mut self, name: u64) {
-        self.0 = mix(self.0 ^ name);
+    fn write_u64(&mut self, key: u64) {
+        self.0 = mix(self.0 ^ key);
     }
 
     fn finish(&self) -> u64 {
@@ -41,93 +48,102 @@ impl Hasher for Mixed {
     }
 }
 
+/// A map from `u64` keys to values, with O(1) access and a list in order of last use.
+///
+/// It never evicts by itself. The caller removes the oldest entries.
 #[derive(Clone, Debug)]
 pub struct Recent<T> {
-    places: HashMap<u64, u32, BuildHasherDefault<Mixed>>,
-    entries: Vec<Entry<T>>,
-    /// The newest and the oldest entry.
+    indices: HashMap<u64, u32, BuildHasherDefault<KeyHasher>>,
+    entries: Vec<LruEntry<T>>,
+    /// The links of the list's sentinel: the newest entry at [`OLDER`], the oldest at [`NEWER`].
     ends: [u32; 2],
 }
 
 impl<T> Default for Recent<T> {
     fn default() -> Self {
         Self {
-            places: HashMap::default(),
+            indices: HashMap::default(),
             entries: Vec::new(),
-            ends: [NOBODY; 2],
+            ends: [NO_ENTRY; 2],
         }
     }
 }
 
 impl<T> Recent<T> {
-    pub fn get(&self, name: u64) -> Option<&T> {
-        self.places
-            .get(&name)
-            .map(|&place| &self.entries[place as usize].value)
+    /// Returns the value for `key` without marking it as used.
+    pub fn get(&self, key: u64) -> Option<&T> {
+        self.indices
+            .get(&key)
+            .map(|&index| &self.entries[index as usize].value)
     }
 
-    pub fn get_mut(&mut self, name: u64) -> Option<&mut T> {
-        self.places
-            .get(&name)
-            .map(|&place| &mut self.entries[place as usize].value)
+    /// Returns the value for `key` mutably, without marking it as used.
+    pub fn get_mut(&mut self, key: u64) -> Option<&mut T> {
+        self.indices
+            .get(&key)
+            .map(|&index| &mut self.entries[index as usize].value)
     }
 
-    /// Makes an entry the newest; adds it if it is not there.
-    pub fn renew(&mut self, name: u64, new: impl FnOnce() -> T) -> &mut T {
-        let place = if let Some(&place) = self.places.get(&name) {
-            self.unlink(place);
-            place
+    /// Marks `key` as the most recently used, and returns its value.
+    ///
+    /// If the key is missing, inserts the value that `new` returns.
+    pub fn renew(&mut self, key: u64, new: impl FnOnce() -> T) -> &mut T {
+        let index = if let Some(&index) = self.indices.get(&key) {
+            self.unlink(index);
+            index
         } else {
-            let place = self.entries.len() as u32;
-            self.entries.push(Entry {
-                name,
+            let index = self.entries.len() as u32;
+            self.entries.push(LruEntry {
+                key,
                 value: new(),
-                beside: [NOBODY; 2],
+                neighbors: [NO_ENTRY; 2],
             });
-            self.places.insert(name, place);
-            place
+            self.indices.insert(key, index);
+            index
         };
-        self.entries[place as usize].beside = [self.ends[0], NOBODY];
-        self.link([self.ends[0], NOBODY], place);
-        &mut self.entries[place as usize].value
+        let neighbors = [self.ends[OLDER], NO_ENTRY];
+        self.entries[index as usize].neighbors = neighbors;
+        self.link(neighbors, index);
+        &mut self.entries[index as usize].value
     }
 
-    /// Names and values, the oldest first.
+    /// Iterates over the keys and values, from the least to the most recently used.
     pub fn from_oldest(&self) -> impl Iterator<Item = (u64, &T)> {
-        let at = |place: u32| self.entries.get(place as usize);
-        let next = move |entry: &&Entry<T>| at(entry.beside[1]);
-        std::iter::successors(at(self.ends[1]), next).map(|entry| (entry.name, &entry.value))
+        let at = |index: u32| self.entries.get(index as usize);
+        let next = move |entry: &&LruEntry<T>| at(entry.neighbors[NEWER]);
+        std::iter::successors(at(self.ends[NEWER]), next).map(|entry| (entry.key, &entry.value))
     }
 
-    pub fn remove(&mut self, name: u64) -> Option<T> {
-        let place = self.places.remove(&name)?;
-        self.unlink(place);
-        let removed = self.entries.swap_remove(place as usize);
-        // The last entry has taken its place.
-        if let Some(moved) = self.entries.get(place as usize) {
-            self.places.insert(moved.name, place);
-            self.link(moved.beside, place);
+    /// Removes `key` and returns its value, if it was present.
+    pub fn remove(&mut self, key: u64) -> Option<T> {
+        let index = self.indices.remove(&key)?;
+        self.unlink(index);
+        let removed = self.entries.swap_remove(index as usize);
+        // `swap_remove` moved the last entry to this index.
+        if let Some(moved) = self.entries.get(index as usize) {
+            self.indices.insert(moved.key, index);
+            self.link(moved.neighbors, index);
         }
         Some(removed.value)
     }
 
-    /// Closes the gap that an entry leaves.
-    fn unlink(&mut self, place: u32) {
-        let [older, newer] = self.entries[place as usize].beside;
-        *self.beside(older, 1) = newer;
-        *self.beside(newer, 0) = older;
+    /// Takes an entry out of the list by linking its neighbors to each other.
+    fn unlink(&mut self, index: u32) {
+        let [older, newer] = self.entries[index as usize].neighbors;
+        *self.link_mut(older, NEWER) = newer;
+        *self.link_mut(newer, OLDER) = older;
     }
 
-    /// Tells both neighbours of an entry where it is.
-    fn link(&mut self, [older, newer]: [u32; 2], place: u32) {
-        *self.beside(older, 1) = place;
-        *self.beside(newer, 0) = place;
+    /// Points the links of both neighbors at the entry at `index`.
+    fn link(&mut self, [older, newer]: [u32; 2], index: u32) {
+        *self.link_mut(older, NEWER) = index;
+        *self.link_mut(newer, OLDER) = index;
     }
 
-    /// The neighbour of an entry on one side: 0 older, 1 newer. Beyond the ends: the newest and the oldest entry.
-    fn beside(&mut self, place: u32, side: usize) -> &mut u32 {
-        match self.entries.get_mut(place as usize) {
-            Some(entry) => &mut entry.beside[side],
+    /// Returns the [`OLDER`] or [`NEWER`] link of an entry, or of the sentinel for [`NO_ENTRY`].
+    fn link_mut(&mut self, index: u32, side: usize) -> &mut u32 {
+        match self.entries.get_mut(index as usize) {
+            Some(entry) => &mut entry.neighbors[side],
             None => &mut self.ends[side],
         }
     }
@@ -139,24 +155,24 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Against a plain list.
+        /// Compares random operations with a plain list.
         #[test]
-        fn entries_are_in_the_order_of_their_last_use(acts in proptest::collection::vec((0..3, 0_u64..9), 1..80)) {
-            let (mut recent, mut plain) = (Recent::default(), Vec::new());
-            for (act, name) in acts {
-                let there = plain.iter().position(|&(other, _)| other == name);
-                let value = there.map(|place| plain.remove(place).1);
-                if act == 0 {
-                    prop_assert_eq!(recent.remove(name), value);
+        fn entries_are_in_the_order_of_their_last_use(operations in proptest::collection::vec((0..3, 0_u64..9), 1..80)) {
+            let (mut lru, mut model) = (Recent::default(), Vec::new());
+            for (operation, key) in operations {
+                let position = model.iter().position(|&(other, _)| other == key);
+                let value = position.map(|index| model.remove(index).1);
+                if operation == 0 {
+                    prop_assert_eq!(lru.remove(key), value);
                 } else {
-                    let value = value.unwrap_or(plain.len());
-                    prop_assert_eq!(*recent.renew(name, || value), value);
-                    plain.push((name, value));
+                    let value = value.unwrap_or(model.len());
+                    prop_assert_eq!(*lru.renew(key, || value), value);
+                    model.push((key, value));
                 }
-                let found: Vec<_> = recent.from_oldest().map(|(name, &value)| (name, value)).collect();
-                prop_assert_eq!(&found, &plain);
-                let is_known = |name| plain.iter().find(|&&(other, _)| other == name).map(|(_, v)| v);
-                prop_assert!((0..9).all(|name| recent.get(name) == is_known(name)));
+                let entries: Vec<_> = lru.from_oldest().map(|(key, &value)| (key, value)).collect();
+                prop_assert_eq!(&entries, &model);
+                let expected = |key| model.iter().find(|&&(other, _)| other == key).map(|(_, v)| v);
+                prop_assert!((0..9).all(|key| lru.get(key) == expected(key)));
             }
         }
     }

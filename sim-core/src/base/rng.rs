@@ -1,59 +1,77 @@
-//! One random stream per entity and purpose, derived from the seed.
+//! Random number streams: one per entity and purpose, all derived from the scenario's seed.
 //!
-//! Adding a server, a load balancer or a policy leaves every other stream untouched. So two runs that differ in one
-//! setting share all other random numbers (common random numbers). A stream has 16 bytes of state.
+//! Adding a server, a node or a policy leaves all other streams unchanged. Two runs that differ in
+//! one setting therefore share all other random numbers, which makes their comparison more precise
+//! (common random numbers).
 
 pub use rand::{Rng, RngExt, SeedableRng};
 
-/// PCG XSL RR 128/64 (MCG), O'Neill 2014.
+/// The generator behind every stream: PCG XSL RR 128/64 (MCG), O'Neill 2014. Its state is 16 bytes.
 pub type Stream = rand_pcg::Pcg64Mcg;
 
-/// What a stream is for. The number is part of the seed and must never change.
+/// What a stream is used for. The discriminant is part of the seed, so it must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Purpose {
+    /// Times between request arrivals.
     Arrivals = 1,
-    /// The 64 demand bits of requests.
+    /// The 64 random bits from which a request's service time is derived.
     Demand = 2,
+    /// Random choices of a load balancing policy.
     Policy = 3,
-    /// Delays from a node to the servers.
+    /// Network delays from a node to the servers.
     NetworkOut = 4,
-    /// Delays of a server's responses.
+    /// Network delays of a server's responses.
     NetworkBack = 5,
+    /// Timing of a server's heartbeats.
     Heartbeat = 6,
+    /// Network delays and losses between nodes.
     PeerNetwork = 8,
+    /// Choice of gossip partners.
     Gossip = 9,
+    /// Random choices of the membership protocol.
     Membership = 16,
-    /// Which targets a fault hits; the entity is the index of the fault.
+    /// Which targets a fault hits. The entity is the index of the fault.
     FaultTargets = 20,
+    /// Randomly generated faults.
     Chaos = 21,
-    /// Immediate errors of a server.
+    /// Which attempts a faulty server fails immediately.
     ServerFault = 22,
     /// False, lost and late heartbeats of a server.
     ReportFault = 23,
+    /// Timing of health checks.
     HealthChecks = 40,
+    /// Admission of requests to a server in slow start.
     SlowStart = 41,
-    /// Lengths of ejections.
+    /// Durations of outlier ejections.
     Ejection = 42,
-    /// Delays of a server's load signals.
+    /// Network delays of a server's load signals.
     NoteNetwork = 60,
     /// When a server sends load signals, and to which nodes.
     NoteChoice = 61,
+    /// Request keys.
     Keys = 70,
+    /// Placement of servers in hash rings and tables.
     Layout = 71,
+    /// Which servers are in a node's subset.
     Subset = 72,
+    /// The seed that all nodes share to compute their subsets.
     SubsetSeed = 73,
-    /// To which session a request belongs.
+    /// Which session a request belongs to.
     Sessions = 74,
+    /// Jitter of retry backoffs.
     Backoff = 80,
+    /// Think times and other choices of clients.
     Client = 81,
     /// Which connection a request uses.
     Connections = 82,
+    /// Load from other processes on a server's host.
     Antagonist = 90,
+    /// Server pauses, such as garbage collection.
     Pauses = 91,
 }
 
-/// The stream of `entity` for `purpose` in replication `replication` of the run seeded `seed`.
+/// Returns the stream of `entity` for `purpose`, in one replication of the run with this `seed`.
 pub fn stream(seed: u64, replication: u32, purpose: Purpose, entity: u32) -> Stream {
     let id = (u64::from(replication) << 32) | u64::from(entity);
     let low = mix(mix(mix(seed) ^ id) ^ purpose as u64);
@@ -61,22 +79,25 @@ pub fn stream(seed: u64, replication: u32, purpose: Purpose, entity: u32) -> Str
     Stream::new((u128::from(high) << 64) | u128::from(low))
 }
 
-/// A new stream, seeded by two numbers from another one.
+/// Returns a new stream that is seeded with two draws from `stream`.
 pub fn split(stream: &mut Stream) -> Stream {
     let high = u128::from(stream.next_u64());
     Stream::new(high << 64 | u128::from(stream.next_u64()))
 }
 
-/// A uniformly random number below `n`, from one draw.
+/// Returns a uniformly random number in `0..n`, using exactly one draw.
 ///
-/// Multiply and shift (Lemire 2019) without the rejection step: probabilities differ by at most `n / 2^64`.
+/// Uses multiply-and-shift (Lemire 2019) without the rejection step. The relative bias is at most
+/// `n / 2^64`.
 #[inline]
 pub fn below(stream: &mut Stream, n: u32) -> u32 {
     ((u128::from(stream.next_u64()) * u128::from(n)) >> 64) as u32
 }
 
-/// A uniformly random ordered pair of distinct numbers below `n >= 2`, from one draw: the low half of the first
-/// product is a random fraction for the second. Probabilities differ by at most `n^2 / 2^64`.
+/// Returns a uniformly random ordered pair of distinct numbers in `0..n`, using exactly one draw.
+///
+/// `n` must be at least 2. The low half of the first product serves as the random fraction for the
+/// second number. The relative bias is at most `n^2 / 2^64`.
 #[inline]
 pub fn distinct_pair(stream: &mut Stream, n: u32) -> (u32, u32) {
     let product = u128::from(stream.next_u64()) * u128::from(n);
@@ -85,7 +106,7 @@ pub fn distinct_pair(stream: &mut Stream, n: u32) -> (u32, u32) {
     (first, second + u32::from(second >= first))
 }
 
-/// The finaliser of `SplitMix64` (Steele, Lea, Flood 2014): a bijective hash.
+/// Hashes a value with the bijective finalizer of `SplitMix64` (Steele, Lea and Flood 2014).
 pub const fn mix(value: u64) -> u64 {
     let value = value.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

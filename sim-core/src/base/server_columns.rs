@@ -1,44 +1,56 @@
-//! Columns with an entry per server.
+//! Dense arrays with one entry per server.
 //!
-//! Servers keep their heartbeat phase. Where load balancers receive many heartbeats per request, columns are sorted by
-//! phase: the heartbeats of a tick then concern neighbours in memory, and a lookup by id costs one more access.
+//! Each server sends its heartbeats at a fixed phase of the heartbeat interval. If nodes receive
+//! many heartbeats per request, the arrays are ordered by that phase instead of by server ID. The
+//! heartbeats of one tick then update adjacent memory. In exchange, a lookup by ID costs one more
+//! memory access.
 
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 use super::ids::ServerId;
 
+/// Maps server IDs to array positions. The default is the identity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Places {
-    /// By server; empty: positions are ids.
-    of: Arc<[u32]>,
+    /// Position by server ID. Empty if each server is at the position of its ID.
+    positions: Arc<[u32]>,
 }
 
 impl Places {
+    /// Creates a layout that stores the servers in the given order. `servers` is a permutation of
+    /// all IDs.
     pub fn in_order(servers: &[u32]) -> Self {
-        let mut of = vec![0; servers.len()];
-        for (place, &server) in (0..).zip(servers) {
-            of[server as usize] = place;
+        let mut positions = vec![0; servers.len()];
+        for (position, &server) in (0..).zip(servers) {
+            positions[server as usize] = position;
         }
-        Self { of: of.into() }
+        Self {
+            positions: positions.into(),
+        }
     }
 
+    /// Returns the array position of a server.
     #[inline]
     pub fn of(&self, server: u32) -> usize {
-        self.of.get(server as usize).map_or(server, |&place| place) as usize
+        self.positions
+            .get(server as usize)
+            .map_or(server, |&position| position) as usize
     }
 }
 
+/// An array with one entry per server, indexed by [`ServerId`] and stored in a [`ServerLayout`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct ByServer<T> {
-    places: Places,
+    layout: Places,
     entries: Vec<T>,
 }
 
 impl<T: Clone> ByServer<T> {
-    pub fn new(places: &Places, servers: u32, entry: T) -> Self {
+    /// Creates an array with a copy of `entry` for each of `servers` servers.
+    pub fn new(layout: &Places, servers: u32, entry: T) -> Self {
         Self {
-            places: places.clone(),
+            layout: layout.clone(),
             entries: vec![entry; servers as usize],
         }
     }
@@ -46,32 +58,35 @@ impl<T: Clone> ByServer<T> {
 
 #[expect(clippy::len_without_is_empty, reason = "a fleet has servers")]
 impl<T> ByServer<T> {
+    /// Returns the number of servers.
     #[inline]
     pub const fn len(&self) -> usize {
         self.entries.len()
     }
 
+    /// Returns whether the entries are stored in heartbeat phase order instead of ID order.
     #[inline]
     pub fn is_by_phase(&self) -> bool {
-        !self.places.of.is_empty()
+        !self.layout.positions.is_empty()
     }
 
-    /// All entries, in the order of ids.
+    /// Iterates over all entries in ID order.
     pub fn iter(&self) -> impl Iterator<Item = (ServerId, &T)> {
         (0..self.len() as u32)
             .map(ServerId)
             .map(|server| (server, &self[server]))
     }
 
-    /// The position of a server, the same in all columns of a run.
+    /// Returns the array position of a server. It is the same in all arrays of a run.
     #[inline]
     pub fn place(&self, server: ServerId) -> usize {
-        self.places.of(server.0)
+        self.layout.of(server.0)
     }
 
+    /// Returns the entry at an array position, which saves the lookup by ID.
     #[inline]
-    pub fn at(&mut self, place: usize) -> &mut T {
-        &mut self.entries[place]
+    pub fn at(&mut self, position: usize) -> &mut T {
+        &mut self.entries[position]
     }
 }
 
@@ -87,7 +102,7 @@ impl<T> Index<ServerId> for ByServer<T> {
 impl<T> IndexMut<ServerId> for ByServer<T> {
     #[inline]
     fn index_mut(&mut self, server: ServerId) -> &mut T {
-        let place = self.place(server);
-        &mut self.entries[place]
+        let position = self.place(server);
+        &mut self.entries[position]
     }
 }

@@ -1,16 +1,19 @@
-//! The last values of a series, in order of size. O(length) per value, in one move of memory.
+//! A sliding window that keeps its values sorted, for moving quantiles.
 
 use std::collections::VecDeque;
 
+/// The most recent values of a series, in ascending order.
 #[derive(Clone, Debug)]
 pub struct SortedWindow<T> {
+    /// Maximum number of values.
     len: usize,
-    /// Oldest first.
+    /// The values in arrival order, oldest first.
     recent: VecDeque<T>,
     sorted: Vec<T>,
 }
 
 impl<T: Copy + Ord> SortedWindow<T> {
+    /// Creates an empty window that holds up to `len` values.
     pub const fn new(len: usize) -> Self {
         Self {
             len,
@@ -19,10 +22,13 @@ impl<T: Copy + Ord> SortedWindow<T> {
         }
     }
 
+    /// Returns the values in ascending order.
     pub fn sorted(&self) -> &[T] {
         &self.sorted
     }
 
+    /// Adds a value, and drops the oldest one if the window is full. Takes one memory move of
+    /// O(len).
     pub fn add(&mut self, value: T) {
         let sorted = &mut self.sorted;
         let oldest = if self.recent.len() == self.len {
@@ -39,7 +45,7 @@ impl<T: Copy + Ord> SortedWindow<T> {
             return sorted.insert(to, value);
         };
         let from = sorted.partition_point(|&other| other < oldest);
-        // Only those between the two places move.
+        // Only the values between the old position and the new one move.
         if from < to {
             sorted.copy_within(from + 1..to, from);
             sorted[to - 1] = value;

@@ -1,11 +1,11 @@
-//! Counts, lists and times as people read them, and names.
+//! Formatting of counts, lists, durations and names for messages.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use super::time::{Nanos, show};
 
-/// A name that a file gives, for the rest of the program. Equal names take room once.
+/// Returns a `'static` copy of `name`. Each distinct name is allocated once and never freed.
 pub fn lasting(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -17,14 +17,16 @@ pub fn lasting(name: &str) -> &'static str {
     name
 }
 
-/// `1 server`, `2 servers`.
+/// Formats a count with a regular English noun: `1 server`, `2 servers`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// Number of items that [`join_truncated`] spells out, so that a list fits on one line.
 pub const LISTED_MOST: usize = 5;
 
-/// The first texts, and the number of the others.
+/// Joins the first [`MAX_LISTED`] texts with commas and counts the rest: `a, b, c, d, e and 2
+/// more`.
 pub fn listed(texts: &[String]) -> String {
     match texts.len().saturating_sub(LISTED_MOST) {
         0 => texts.join(", "),
@@ -32,13 +34,13 @@ pub fn listed(texts: &[String]) -> String {
     }
 }
 
-/// A duration [ns] with three digits.
+/// Formats a duration in nanoseconds, rounded to three significant digits: `12.3 ms`.
 pub fn rounded(ns: f64) -> String {
     let step = 10_f64.powi(ns.max(1.0).log10().floor() as i32 - 2);
     show(((ns / step).round() * step) as Nanos)
 }
 
-/// Names made distinct: the second `random` is `random-2`.
+/// Makes names distinct by numbering repetitions: the second `random` becomes `random-2`.
 pub fn distinct<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
     let mut seen: Vec<&str> = Vec::new();
     let name = |name| {
@@ -51,13 +53,13 @@ pub fn distinct<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
     names.map(name).collect()
 }
 
-/// Each once, in the order in which they come first.
-pub fn unique<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
-    let mut found = Vec::new();
-    for one in all {
-        if !found.contains(&one) {
-            found.push(one);
+/// Collects the distinct items in order of first appearance. Takes O(n^2) time.
+pub fn unique<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut kept = Vec::new();
+    for item in items {
+        if !kept.contains(&item) {
+            kept.push(item);
         }
     }
-    found
+    kept
 }

@@ -1,44 +1,48 @@
-//! A random item among those with the least key, while single keys change.
+//! Picks a random item among those with the smallest key, while individual keys change.
 //!
-//! O(log keys) for a change, where few keys are different, and O(items / 512) for a draw.
+//! It suits keys with few distinct values, such as connection counts. An update takes O(log
+//! distinct keys) time, and a draw O(items / 512).
 
 use std::collections::BTreeMap;
 
 use super::rng::{Stream, below};
 use super::tournament::ordered;
 
-/// Items by key.
+/// Items grouped by key, with a bit set for each key.
 #[derive(Clone, Debug)]
 pub struct Ties {
-    /// Only sets with members. By key, as [`ordered`].
-    sets: BTreeMap<u64, Set>,
-    /// By item.
+    /// The non-empty sets, by key as encoded by [`to_ordered_bits`].
+    sets: BTreeMap<u64, BitSet>,
+    /// The encoded key of each item.
     keys: Vec<Option<u64>>,
-    /// A set that is no longer needed, for the next new key.
-    spare: Vec<Set>,
+    /// Empty sets, kept so that a new key does not allocate.
+    spare: Vec<BitSet>,
 }
 
+/// A set of items that can find its `n`-th member quickly.
 #[derive(Clone, Debug)]
-struct Set {
+struct BitSet {
     len: u32,
-    /// One bit an item.
+    /// One bit per item.
     bits: Vec<u64>,
-    /// Members in each [`BLOCK`] words.
+    /// Number of members in each block of [`WORDS_PER_BLOCK`] words.
     blocks: Vec<u32>,
 }
 
-const BLOCK: usize = 8;
+/// Words of a bit set that share one member count. Eight words are one cache line.
+const WORDS_PER_BLOCK: usize = 8;
 
-impl Set {
+impl BitSet {
+    /// Toggles an item. `change` is 1 if that adds it, and `u32::MAX` (minus 1) if it removes it.
     fn flip(&mut self, item: u32, change: u32) {
         let word = item as usize / 64;
         self.bits[word] ^= 1 << (item % 64);
-        let block = &mut self.blocks[word / BLOCK];
+        let block = &mut self.blocks[word / WORDS_PER_BLOCK];
         *block = block.wrapping_add(change);
         self.len = self.len.wrapping_add(change);
     }
 
-    /// The `n`-th member, from 0.
+    /// Returns the `n`-th member in ascending order, counting from 0.
     fn nth(&self, mut n: u32) -> Option<u32> {
         let mut skip = |count: u32| {
             let is_before = count <= n;
@@ -46,15 +50,16 @@ impl Set {
             is_before
         };
         let block = self.blocks.iter().take_while(|&&count| skip(count)).count();
-        let words = self.bits[block * BLOCK..].iter();
-        let word = block * BLOCK + words.take_while(|word| skip(word.count_ones())).count();
+        let words = self.bits[block * WORDS_PER_BLOCK..].iter();
+        let word =
+            block * WORDS_PER_BLOCK + words.take_while(|word| skip(word.count_ones())).count();
         let rest = (0..n).fold(*self.bits.get(word)?, |rest, _| rest & (rest - 1));
         Some(word as u32 * 64 + rest.trailing_zeros())
     }
 }
 
 impl Ties {
-    /// For the items `0..items`, all without a key.
+    /// Creates the structure for the items `0..items`. No item has a key yet.
     pub fn new(items: usize) -> Self {
         Self {
             sets: BTreeMap::new(),
@@ -63,7 +68,7 @@ impl Ties {
         }
     }
 
-    /// Gives an item a key, or none. Returns whether it had another.
+    /// Sets the key of an item, or removes the item for `None`. Returns whether anything changed.
     pub fn set(&mut self, item: u32, key: Option<f64>) -> bool {
         let Self { sets, keys, spare } = self;
         let key = key.map(ordered);
@@ -74,8 +79,8 @@ impl Ties {
         if let Some(key) = key {
             let empty = || {
                 let words = keys.len().div_ceil(64);
-                let blocks = vec![0; words.div_ceil(BLOCK)];
-                spare.pop().unwrap_or_else(|| Set {
+                let blocks = vec![0; words.div_ceil(WORDS_PER_BLOCK)];
+                spare.pop().unwrap_or_else(|| BitSet {
                     len: 0,
                     bits: vec![0; words],
                     blocks,
@@ -94,11 +99,14 @@ impl Ties {
         true
     }
 
-    /// `None` if no item has a key. Draws nothing if only one has the least.
+    /// Returns a uniformly random item among those with the smallest key, or `None` if no item has
+    /// a key.
+    ///
+    /// Uses no random number if there is no tie.
     pub fn draw(&self, stream: &mut Stream) -> Option<u32> {
-        let (_, least) = self.sets.first_key_value()?;
-        least.nth(if least.len > 1 {
-            below(stream, least.len)
+        let (_, smallest) = self.sets.first_key_value()?;
+        smallest.nth(if smallest.len > 1 {
+            below(stream, smallest.len)
         } else {
             0
         })
@@ -110,9 +118,9 @@ mod tests {
     use super::*;
     use crate::base::rng::{Purpose, RngExt, stream};
 
-    /// Against a scan with the same random numbers; the items fill several blocks.
+    /// Uses enough items to fill several blocks, and the same random numbers on both sides.
     #[test]
-    fn the_item_drawn_is_that_of_a_scan() {
+    fn the_drawn_item_matches_a_linear_scan() {
         let mut changes = stream(1, 0, Purpose::Chaos, 0);
         let mut draws = stream(1, 0, Purpose::Policy, 0);
         let (mut ties, mut keys) = (Ties::new(1_500), vec![None; 1_500]);
@@ -124,18 +132,18 @@ mod tests {
             let before = std::mem::replace(&mut keys[item as usize], key);
             assert_eq!(ties.set(item, key), before != key);
 
-            let least = keys.iter().flatten().copied().min_by(f64::total_cmp);
+            let smallest = keys.iter().flatten().copied().min_by(f64::total_cmp);
             let tied = (0..)
                 .zip(&keys)
-                .filter(|(_, key)| key.is_some() && **key == least);
+                .filter(|(_, key)| key.is_some() && **key == smallest);
             let tied: Vec<u32> = tied.map(|(item, _)| item).collect();
             let drawn = ties.draw(&mut draws.clone());
-            let place = if tied.len() > 1 {
+            let index = if tied.len() > 1 {
                 below(&mut draws, tied.len() as u32)
             } else {
                 0
             };
-            assert_eq!(drawn, tied.get(place as usize).copied());
+            assert_eq!(drawn, tied.get(index as usize).copied());
         }
     }
 }

@@ -1,27 +1,31 @@
-//! Simulated time: `u64` nanoseconds since the start of the run. No wall clock exists here.
+//! Simulated time, in nanoseconds since the start of the run. The model never reads a wall clock.
 
-/// A moment or a length of simulated time [ns]. 2^64 ns are 584 years.
+/// A point in simulated time, or a duration, in nanoseconds. The range is 584 years.
 pub type Nanos = u64;
 
+/// One microsecond, in nanoseconds.
 pub const MICROSECOND: Nanos = 1_000;
+/// One millisecond, in nanoseconds.
 pub const MILLISECOND: Nanos = 1_000_000;
+/// One second, in nanoseconds.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// A non-negative number below 2^52, rounded to the nearest whole one (ties to even); else `None`.
+/// Rounds a non-negative number to the nearest integer, with ties to even.
 ///
-/// Adding 2^52 leaves no bit for a fraction, so the mantissa of the sum is the result. A cast would have to check
-/// for NaN and for numbers out of range.
+/// Returns `None` for NaN and from 2^52 on. Adding 2^52 leaves no bits for a fraction, so the
+/// mantissa of the sum is the result. This is faster than a cast, which must check its range.
 #[inline]
 pub fn rounded(number: f64) -> Option<u64> {
     const TWO_TO_52: f64 = (1_u64 << 52) as f64;
     (number < TWO_TO_52).then(|| (number + TWO_TO_52).to_bits() - TWO_TO_52.to_bits())
 }
 
+/// Converts nanoseconds to seconds.
 pub fn seconds(ns: Nanos) -> f64 {
     ns as f64 / SECOND as f64
 }
 
-/// For people: `100 ms`, `1.5 s`.
+/// Formats a duration in the largest unit that keeps the number at least 1: `100 ms`, `1.5 s`.
 pub fn show(ns: Nanos) -> String {
     let (unit_ns, unit) = match ns {
         0 | SECOND.. => (SECOND, "s"),

@@ -1,21 +1,25 @@
-//! The least of many keys, while single ones change. O(log items) for a change.
+//! A tournament tree: tracks the item with the smallest key while individual keys change.
+//!
+//! An update takes O(log items) time. Reading the minimum takes O(1).
 
-/// Items in the order of key, rank and number.
+/// Items ordered by key, then rank, then index.
 #[derive(Clone, Debug)]
 pub struct Tournament {
-    /// Key and rank of each item, as [`ordered`]; `OUT`: it has none.
+    /// Key (high half) and rank (low half) of each item, encoded by [`to_ordered_bits`], or
+    /// [`NO_KEY`].
     orders: Vec<u128>,
-    /// A tree. Match `i` is between the winners of the matches `2 i` and `2 i + 1`, and in the second half between items.
-    /// Match 1 is the final; the winner of all is the second player of match 0.
+    /// The two players of each match. Match `i` is between the winners of matches `2i` and `2i +
+    /// 1`, and the second half of the matches are between items. Match 1 is the final. Its winner
+    /// is stored as the second player of match 0.
     matches: Vec<[u32; 2]>,
 }
 
-const OUT: u128 = u128::MAX;
+const NO_KEY: u128 = u128::MAX;
 
-/// Whole numbers in the order of these: they are compared in fewer steps.
+/// Encodes a float as an integer with the same order, which is cheaper to compare.
 #[inline]
 pub const fn ordered(number: f64) -> u64 {
-    // 0 and -0 are equal.
+    // Adding 0 turns -0 into 0, so that the two are equal.
     let bits = (number + 0.0).to_bits();
     if bits >> 63 == 0 {
         bits | 1 << 63
@@ -24,6 +28,7 @@ pub const fn ordered(number: f64) -> u64 {
     }
 }
 
+/// Decodes the result of [`to_ordered_bits`].
 #[inline]
 pub const fn number(ordered: u64) -> f64 {
     f64::from_bits(if ordered >> 63 == 0 {
@@ -34,7 +39,7 @@ pub const fn number(ordered: u64) -> f64 {
 }
 
 impl Tournament {
-    /// For the items `0..items`, all without a key.
+    /// Creates a tree for the items `0..items`. No item has a key yet.
     pub fn new(items: usize) -> Self {
         let size = items.next_power_of_two().max(2);
         let mut matches = vec![[0; 2]; size];
@@ -49,14 +54,15 @@ impl Tournament {
             matches[i] = [player(2 * i), player(2 * i + 1)];
         }
         Self {
-            orders: vec![OUT; size],
+            orders: vec![NO_KEY; size],
             matches,
         }
     }
 
-    /// Gives an item a key and a rank, or neither. Returns whether it had others.
+    /// Sets the `(key, rank)` of an item, or removes the item for `None`. Returns whether anything
+    /// changed.
     pub fn set(&mut self, item: u32, new: Option<(f64, f64)>) -> bool {
-        let order = new.map_or(OUT, |(key, rank)| {
+        let order = new.map_or(NO_KEY, |(key, rank)| {
             u128::from(ordered(key)) << 64 | u128::from(ordered(rank))
         });
         let (orders, matches) = (&mut self.orders[..], &mut self.matches[..]);
@@ -80,17 +86,17 @@ impl Tournament {
         true
     }
 
-    /// Key and rank of an item, if there is one and it has them.
+    /// Returns the `(key, rank)` of an item, or `None` if it has no key or does not exist.
     #[inline]
     pub fn at(&self, item: u32) -> Option<(f64, f64)> {
         let &order = self
             .orders
             .get(item as usize)
-            .filter(|&&order| order != OUT)?;
+            .filter(|&&order| order != NO_KEY)?;
         Some((number((order >> 64) as u64), number(order as u64)))
     }
 
-    /// The first item, and its key and rank.
+    /// Returns the smallest item with its `(key, rank)`, or `None` if no item has a key.
     #[inline]
     pub fn first(&self) -> Option<(u32, (f64, f64))> {
         let [_, first] = *self.matches.first()?;

@@ -1,12 +1,16 @@
 //! Exact exponential and normal samples from 64 random bits: the ziggurat method.
 //!
-//! 256 layers of equal area cover the area under a decreasing density. The low 8 bits select a layer, the high 53 a point
-//! in it. In 98 cases of 100 the density covers the layer at that point, so the point is the sample. Marsaglia and Tsang,
-//! "The Ziggurat Method for Generating Random Variables" (2000), in the variant of Doornik, "An Improved Ziggurat Method
-//! to Generate Normal Random Samples" (2005), whose layer and point share no bits.
+//! The area under a decreasing density is covered with 256 layers of equal area. The low 8 bits
+//! select a layer, and the high 53 bits a point in it. About 98% of the time the layer is entirely
+//! under the density at that point, so the point is the sample.
 //!
-//! `rand_distr` does the same, but its last bits depend on the platform's `exp` and `ln`, and it needs a generator where a
-//! request has 64 bits. Tables and rare path here use `libm`: the same sample on every platform.
+//! Sources: Marsaglia and Tsang, "The Ziggurat Method for Generating Random Variables" (2000), and
+//! Doornik, "An Improved Ziggurat Method to Generate Normal Random Samples" (2005), in which the
+//! layer and the point share no bits.
+//!
+//! `rand_distr` implements the same method, but its last bits depend on the platform's `exp` and
+//! `ln`. It also needs a generator, whereas a request carries only 64 random bits. This module uses
+//! `libm`, so it gives the same samples on every platform.
 
 use std::sync::LazyLock;
 
@@ -14,8 +18,9 @@ use super::rng::{Rng, Stream};
 
 const LAYERS: usize = 256;
 
-/// Where the tails begin, for 256 layers.
+/// Start of the exponential distribution's tail for 256 layers (Marsaglia and Tsang 2000).
 const EXPONENTIAL_TAIL: f64 = 7.697_117_470_131_05;
+/// Start of the normal distribution's tail for 256 layers (Marsaglia and Tsang 2000).
 const NORMAL_TAIL: f64 = 3.654_152_885_361_009;
 
 static EXPONENTIAL: LazyLock<Layers> = LazyLock::new(|| {
@@ -35,8 +40,9 @@ static NORMAL: LazyLock<Layers> = LazyLock::new(|| {
 
 /// The layers of one density `f`, widest first.
 ///
-/// Layer `i > 0` is the rectangle `[0, x[i]] x [f(x[i]), f(x[i + 1])]`; layer 0 is the area below `f(x[1])`, with the tail
-/// beyond `x[1]`, and `x[0]` is the width of a rectangle of that height and area.
+/// Layer `i > 0` is the rectangle `[0, x[i]] x [f(x[i]), f(x[i + 1])]`. Layer 0 is the area below
+/// `f(x[1])`, including the tail beyond `x[1]`. `x[0]` is the width of a rectangle with the height
+/// and area of layer 0.
 #[derive(Debug)]
 struct Layers {
     x: [f64; LAYERS + 1],
@@ -63,7 +69,7 @@ impl Layers {
         }
     }
 
-    /// Whether a point at `x`, at a random height in `layer > 0`, lies under the density.
+    /// Returns whether a point at the relative `height` within `layer > 0` lies below `density`.
     fn covers(&self, layer: usize, height: f64, density: f64) -> bool {
         self.f[layer + 1] + (self.f[layer] - self.f[layer + 1]) * height < density
     }
@@ -73,7 +79,9 @@ const fn layer_of(bits: u64) -> usize {
     (bits % LAYERS as u64) as usize
 }
 
-/// The high 53 bits as a number in `(0, 1)`: an odd multiple of 2^-53, so that the mean is exactly 1/2.
+/// Converts the high 53 bits to a number in `(0, 1)`.
+///
+/// The result is an odd multiple of 2^-53, so that its mean is exactly 1/2.
 #[inline]
 pub fn unit(bits: u64) -> f64 {
     const STEP: f64 = 1.0 / (1u64 << 53) as f64;
@@ -91,34 +99,37 @@ impl Default for Exponential {
 }
 
 impl Exponential {
-    /// The sample of `bits`, above 0. In 2.2 % of the cases it needs `more` bits.
+    /// Returns the positive sample for the random `bits`. Calls `more_bits` in 2.2% of cases.
     #[inline]
-    pub fn sample(self, bits: u64, more: &mut impl FnMut() -> u64) -> f64 {
+    pub fn sample(self, bits: u64, more_bits: &mut impl FnMut() -> u64) -> f64 {
         let layer = layer_of(bits);
         let x = unit(bits) * self.0.x[layer];
         if x < self.0.x[layer + 1] {
             x
         } else {
-            self.decide(layer, x, more)
+            self.sample_slow(layer, x, more_bits)
         }
     }
 
+    /// Draws a sample from `stream`.
     #[inline]
     pub fn draw(self, stream: &mut Stream) -> f64 {
         self.sample(stream.next_u64(), &mut || stream.next_u64())
     }
 
+    /// Handles a point in the tail, or in the part of a layer that the density crosses.
     #[cold]
-    fn decide(self, mut layer: usize, mut x: f64, more: &mut impl FnMut() -> u64) -> f64 {
+    fn sample_slow(self, mut layer: usize, mut x: f64, more_bits: &mut impl FnMut() -> u64) -> f64 {
         let mut beyond = 0.0;
         loop {
             if layer == 0 {
-                // The distribution has no memory: the part beyond the start of the tail is a new sample.
+                // The distribution is memoryless, so the excess over the tail's start is a new
+                // sample.
                 beyond += EXPONENTIAL_TAIL;
-            } else if self.0.covers(layer, unit(more()), libm::exp(-x)) {
+            } else if self.0.covers(layer, unit(more_bits()), libm::exp(-x)) {
                 return beyond + x;
             }
-            let bits = more();
+            let bits = more_bits();
             layer = layer_of(bits);
             x = unit(bits) * self.0.x[layer];
             if x < self.0.x[layer + 1] {
@@ -139,9 +150,9 @@ impl Default for Normal {
 }
 
 impl Normal {
-    /// The sample of `bits`. In 1.5 % of the cases it needs `more` bits.
+    /// Returns the sample for the random `bits`. Calls `more_bits` in 1.5% of cases.
     #[inline]
-    pub fn sample(self, mut bits: u64, more: &mut impl FnMut() -> u64) -> f64 {
+    pub fn sample(self, mut bits: u64, more_bits: &mut impl FnMut() -> u64) -> f64 {
         loop {
             let layer = layer_of(bits);
             let x = (2.0 * unit(bits) - 1.0) * self.0.x[layer];
@@ -149,27 +160,31 @@ impl Normal {
                 return x;
             }
             if layer == 0 {
-                return normal_tail(more).copysign(x);
+                return normal_tail(more_bits).copysign(x);
             }
-            if self.0.covers(layer, unit(more()), libm::exp(-0.5 * x * x)) {
+            if self
+                .0
+                .covers(layer, unit(more_bits()), libm::exp(-0.5 * x * x))
+            {
                 return x;
             }
-            bits = more();
+            bits = more_bits();
         }
     }
 
+    /// Draws a sample from `stream`.
     #[cfg(test)]
     pub fn draw(self, stream: &mut Stream) -> f64 {
         self.sample(stream.next_u64(), &mut || stream.next_u64())
     }
 }
 
-/// A sample beyond the start of the tail (Marsaglia 1964).
+/// Returns a sample from the positive tail of the normal distribution (Marsaglia 1964).
 #[cold]
-fn normal_tail(more: &mut impl FnMut() -> u64) -> f64 {
+fn normal_tail(more_bits: &mut impl FnMut() -> u64) -> f64 {
     loop {
-        let x = -libm::log(unit(more())) / NORMAL_TAIL;
-        let y = -libm::log(unit(more()));
+        let x = -libm::log(unit(more_bits())) / NORMAL_TAIL;
+        let y = -libm::log(unit(more_bits()));
         if 2.0 * y >= x * x {
             return NORMAL_TAIL + x;
         }

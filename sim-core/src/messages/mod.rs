@@ -394,7 +394,8 @@ impl<T: Copy + Default> Inbox<T> {
         let shift = 32 - offset_bits;
         let buckets = (*nodes as usize) << offset_bits;
         due.sort_into(
-            (inbox, len),
+            inbox,
+            len,
             buckets,
             |message| (key(message) >> shift) as usize,
             less,

@@ -1,4 +1,4 @@
-//! Connections to a machine that has vanished: when the load balancers give them up.
+//! Connect timeouts: how long a load balancer waits for a connection to an unreachable host.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,24 +7,28 @@ use crate::config::Retries;
 use crate::config::fault_schedule::End;
 use crate::config::setup::Setup;
 
-/// By load balancer.
+/// The pending connections to one server, by node.
 #[derive(Clone, Debug, Default)]
 pub struct Connecting(BTreeMap<u32, Pool>);
 
+/// One node's pool of pending connections to the server.
 #[derive(Clone, Debug, Default)]
 struct Pool {
-    /// When the connections under way are given up, in order [ns].
+    /// When each pending connection times out, in ascending order.
     ends_ns: VecDeque<Nanos>,
-    /// Attempts that wait for any of them.
+    /// Number of attempts that wait for a connection.
     waiting: usize,
 }
 
 impl Connecting {
-    /// How long an attempt waits in vain [ns]; `None`: for ever. Then the load balancer notices it by itself, as if it had been
-    /// refused.
+    /// Returns how long an attempt from `node` waits until its connection times out.
     ///
-    /// In a pool, the first connection that is given up ends all attempts that wait. The others stay under way, and there is
-    /// a new one only for an attempt that finds fewer of them than attempts.
+    /// The load balancer then treats the attempt as refused. Returns `None` if there is no connect
+    /// timeout, or if the server is not unreachable.
+    ///
+    /// With connection pooling (as in Envoy), the first connection that times out fails all waiting
+    /// attempts. The other connections stay pending. An attempt opens a new one only if more
+    /// attempts than connections are waiting.
     pub fn wait_ns(&mut self, setup: &Setup, end: End, node: u32, at_ns: Nanos) -> Option<Nanos> {
         let Retries {
             connect_timeout_ns,
@@ -52,7 +56,8 @@ mod tests {
     use super::*;
     use crate::tests::fleet;
 
-    /// Envoy `conn_pool_base.cc`: `purgePendingStreams`, `shouldCreateNewConnection`.
+    /// Follows `purgePendingStreams` and `shouldCreateNewConnection` in Envoy's
+    /// `conn_pool_base.cc`.
     #[test]
     fn attempts_of_a_pool_fail_together() {
         for (connects_in_pools, expected) in [(false, [100; 6]), (true, [100, 70, 40, 20, 10, 100])]
@@ -63,9 +68,9 @@ mod tests {
             let setup = Setup::new(&fleet(&format!("workload.retries = {retries}")), 0, 0);
             let mut connecting = Connecting::default();
             assert_eq!(connecting.wait_ns(&setup, End::Hanging, 7, 0), None);
-            let found = [0, 30, 60, 110, 120, 170]
+            let waits = [0, 30, 60, 110, 120, 170]
                 .map(|at_ns| connecting.wait_ns(&setup, End::Vanished, 7, at_ns));
-            assert_eq!(found, expected.map(Some));
+            assert_eq!(waits, expected.map(Some));
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Failures of heartbeats: lost, late or false.
+//! Heartbeat faults: lost, delayed, false and inconsistent heartbeats.
 //!
-//! Each server has a random stream for them: it is used once per heartbeat, then once per node in the order of sending.
+//! Each server has one random stream for these faults. It is used once per heartbeat, and then once
+//! per recipient in the order of sending.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +13,16 @@ use crate::config::fault_schedule::ReportChange;
 use crate::config::setup::Setup;
 use crate::messages::Report;
 
+/// The heartbeat faults of the servers in one shard.
 #[derive(Debug, Default)]
 pub struct Misreports {
-    /// Index of the next planned change.
+    /// Index of the next change in the fault schedule.
     next: usize,
     by_server: BTreeMap<u32, Misreport>,
 }
 
 impl Misreports {
-    /// Carries out the planned changes up to `quantum` for the servers `first..end`.
+    /// Applies the scheduled changes up to and including `quantum` to the servers `first..end`.
     pub fn advance(&mut self, setup: &Setup, quantum: u64, first: u32, end: u32) {
         while let Some(planned) = setup.plan.reports.get(self.next)
             && planned.quantum <= quantum
@@ -36,7 +38,7 @@ impl Misreports {
         }
     }
 
-    /// `None` if the heartbeats of the server are all right.
+    /// Returns the heartbeat faults of `server`, or `None` if none is active.
     pub fn of(&mut self, server: ServerId) -> Option<&mut Misreport> {
         self.by_server
             .get_mut(&server.0)
@@ -44,101 +46,109 @@ impl Misreports {
     }
 }
 
+/// The purpose of the random stream that heartbeat faults use.
 pub const STREAM: Purpose = Purpose::ReportFault;
 
-/// The present failures of the heartbeats of one server.
+/// The heartbeat faults of one server.
 #[derive(Clone, Debug)]
 pub struct Misreport {
     stream: Stream,
-    wrong: Wrong,
-    /// Version of the last heartbeat that went backwards, or of the one that is repeated.
+    faults: ActiveFaults,
+    /// The last version that was sent backward, or the version that conflicting heartbeats repeat.
     version: Option<u32>,
-    /// Number of impossible heartbeats: their kinds take turns.
-    impossible: u32,
+    /// Number of impossible heartbeats sent. They cycle through four kinds of impossible values.
+    impossible_count: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Wrong {
+struct ActiveFaults {
+    /// Probability that a heartbeat is lost.
     loss: f64,
     delay_ns: Nanos,
+    /// Factors applied to the reported `[load, latency]`.
     lie: Option<[f64; 2]>,
+    /// The kind of inconsistency, and the probability that a heartbeat has it.
     inconsistent: Option<(Inconsistency, f64)>,
 }
 
 impl Misreport {
+    /// Creates the state of a server with no active fault.
     pub fn new(stream: Stream) -> Self {
         Self {
             stream,
-            wrong: Wrong::default(),
+            faults: ActiveFaults::default(),
             version: None,
-            impossible: 0,
+            impossible_count: 0,
         }
     }
 
+    /// Starts, changes or ends a fault.
     pub const fn change(&mut self, change: ReportChange) {
-        let wrong = &mut self.wrong;
+        let faults = &mut self.faults;
         match change {
-            ReportChange::Loss(share) => wrong.loss = share,
-            ReportChange::Delay(by_ns) => wrong.delay_ns = by_ns,
-            ReportChange::Lie(lie) => wrong.lie = lie,
-            ReportChange::Inconsistent(what) => (wrong.inconsistent, self.version) = (what, None),
+            ReportChange::Loss(probability) => faults.loss = probability,
+            ReportChange::Delay(by_ns) => faults.delay_ns = by_ns,
+            ReportChange::Lie(lie) => faults.lie = lie,
+            ReportChange::Inconsistent(kind) => (faults.inconsistent, self.version) = (kind, None),
         }
     }
 
+    /// Returns whether any fault is active.
     pub fn is_on(&self) -> bool {
-        self.wrong != Wrong::default()
+        self.faults != ActiveFaults::default()
     }
 
+    /// Returns the heartbeat that the server sends in place of the true one.
     pub fn distort(&mut self, report: Report) -> Report {
-        let mut said = report;
-        if let Some([load, latency]) = self.wrong.lie {
-            // A cast saturates.
-            said.load = (f64::from(report.load) * load).round() as u16;
-            said.active = said.load.min(report.capacity);
-            said.latency_ns = (f64::from(report.latency_ns) * latency) as f32;
+        let mut sent = report;
+        if let Some([load, latency]) = self.faults.lie {
+            // The cast saturates, so a large factor cannot wrap around.
+            sent.load = (f64::from(report.load) * load).round() as u16;
+            sent.active = sent.load.min(report.capacity);
+            sent.latency_ns = (f64::from(report.latency_ns) * latency) as f32;
         }
-        if let Some((what, share)) = self.wrong.inconsistent
-            && draw(&mut self.stream, share)
+        if let Some((kind, probability)) = self.faults.inconsistent
+            && draw(&mut self.stream, probability)
         {
-            self.make_inconsistent(what, &mut said);
+            self.make_inconsistent(kind, &mut sent);
         }
-        said
+        sent
     }
 
-    fn make_inconsistent(&mut self, what: Inconsistency, said: &mut Report) {
-        match what {
+    fn make_inconsistent(&mut self, kind: Inconsistency, sent: &mut Report) {
+        match kind {
             Inconsistency::Impossible => {
-                match self.impossible % 4 {
-                    0 => said.capacity = 0,
+                match self.impossible_count % 4 {
+                    0 => sent.capacity = 0,
                     1 => {
-                        said.active = said.capacity.saturating_add(1);
-                        said.load = said.load.max(said.active);
+                        sent.active = sent.capacity.saturating_add(1);
+                        sent.load = sent.load.max(sent.active);
                     }
-                    2 => said.latency_ns = -1.0 - said.latency_ns,
-                    _ => said.latency_ns = f32::NAN,
+                    2 => sent.latency_ns = -1.0 - sent.latency_ns,
+                    _ => sent.latency_ns = f32::NAN,
                 }
-                self.impossible = self.impossible.wrapping_add(1);
+                self.impossible_count = self.impossible_count.wrapping_add(1);
             }
             Inconsistency::Backwards => {
                 let version = self
                     .version
-                    .unwrap_or(said.version)
+                    .unwrap_or(sent.version)
                     .saturating_sub(1)
                     .max(1);
                 self.version = Some(version);
-                said.version = version;
+                sent.version = version;
             }
-            Inconsistency::Conflicting => said.version = *self.version.get_or_insert(said.version),
+            Inconsistency::Conflicting => sent.version = *self.version.get_or_insert(sent.version),
         }
     }
 
-    /// How much longer a heartbeat to one node takes [ns]; `None`: it is lost.
+    /// Draws the extra delay of a heartbeat to one node. Returns `None` if the heartbeat is lost.
     pub fn extra_ns(&mut self) -> Option<Nanos> {
-        (!draw(&mut self.stream, self.wrong.loss)).then_some(self.wrong.delay_ns)
+        (!draw(&mut self.stream, self.faults.loss)).then_some(self.faults.delay_ns)
     }
 }
 
-/// True with probability `share`; uses the stream only if that is neither 0 nor 1.
-fn draw(stream: &mut Stream, share: f64) -> bool {
-    share > 0.0 && (share >= 1.0 || stream.random_bool(share))
+/// Returns true with the given probability. Uses no random number if the outcome is certain.
+fn draw(stream: &mut Stream, probability: f64) -> bool {
+    probability > 0.0 && (probability >= 1.0 || stream.random_bool(probability))
 }

@@ -1,7 +1,9 @@
-//! The FIFO model: finish times are known at admission, so no completion event exists.
+//! The FIFO server model, in which an attempt's finish time is known on admission.
 //!
-//! An attempt that finds `n >= capacity` others in the server starts when all but `capacity - 1` of them have left: at the
-//! `(n - capacity + 1)`-th finish time (Kiefer and Wolfowitz 1955, for finish times instead of slots).
+//! An attempt that finds `n >= capacity` others in the server starts when only `capacity - 1` of
+//! them remain. That is the `(n - capacity + 1)`-th earliest finish time (Kiefer and Wolfowitz
+//! 1955, applied to finish times instead of slots). The response can therefore be scheduled
+//! immediately, without a completion event.
 
 use crate::base::event_order::Sorter;
 use crate::base::ids::ServerId;
@@ -12,50 +14,56 @@ use crate::model::result::ServerResult;
 
 use super::{LatencyMean, Meters, Shift, Snapshot, overlap_ns};
 
-/// So many servers fit into the second-level cache: no prefetching.
-const NEAR: usize = 2_048;
+/// Up to this many servers fit in the L2 cache, so prefetching would only add instructions.
+const MAX_SERVERS_WITHOUT_PREFETCH: usize = 2_048;
 
+/// The servers of one shard in the FIFO model.
 #[derive(Debug)]
 pub struct FifoServers {
     pub(super) servers: Vec<Server>,
-    /// Arrivals at each server in this tick; 2 means two or more.
-    callers: Vec<u8>,
-    /// Attempts at servers with two or more.
-    meeting: Vec<Dispatch>,
+    /// Number of arrivals at each server in this tick, capped at 2.
+    arrival_counts: Vec<u8>,
+    /// This tick's attempts for servers with several arrivals, which must be sorted by time.
+    contended: Vec<Dispatch>,
 }
 
+/// One server in the FIFO model.
 #[derive(Debug, Default)]
 pub(super) struct Server {
     attempts: Attempts,
     latency: LatencyMean,
-    /// Inside the measurement window.
+    /// Total service time within the measurement window.
     busy_ns: u64,
-    /// Including rejected ones (modulo 2^32).
+    /// Number of attempts received, including rejected ones, modulo 2^32.
     pub(super) arrivals: u32,
+    /// Number of attempts rejected because the queue was full.
     full: u32,
+    /// Index of the server's group.
     group: u32,
 }
 
-/// Attempts by finish time, then admission. Those that have left stay until somebody asks, or room is needed.
+/// A server's attempts, ordered by finish time and then by admission.
 ///
-/// A `VecDeque` would need a third more instructions per request.
+/// Finished attempts stay in the list until a snapshot is taken or the buffer is full. A `VecDeque`
+/// would need a third more instructions per request.
 #[derive(Debug, Default)]
 struct Attempts {
-    /// Finish time and time in the server [ns].
+    /// The `(finish time, time in the server)` of each attempt, in nanoseconds.
     entries: Vec<(Nanos, f32)>,
-    /// Those before this one have left and are counted.
+    /// The entries before this index have finished and are included in the mean latency.
     first: usize,
 }
 
 impl Attempts {
     #[inline]
-    fn present(&self) -> &[(Nanos, f32)] {
+    fn in_system(&self) -> &[(Nanos, f32)] {
         &self.entries[self.first..]
     }
 
-    /// When fewer than `limit` attempts are in the server, from `at_ns` on.
+    /// Returns the earliest time from `at_ns` on at which fewer than `limit` attempts are in the
+    /// server.
     #[inline]
-    fn below_ns(&self, limit: u32, at_ns: Nanos) -> Nanos {
+    fn earliest_below_ns(&self, limit: u32, at_ns: Nanos) -> Nanos {
         let last = self.entries.len().checked_sub(limit as usize);
         last.map_or(at_ns, |last| at_ns.max(self.entries[last].0))
     }
@@ -63,90 +71,94 @@ impl Attempts {
     #[inline]
     fn insert(&mut self, finish_ns: Nanos, sojourn_ns: f32) {
         self.entries.push((finish_ns, sojourn_ns));
-        let present = &mut self.entries[self.first..];
-        let mut place = present.len() - 1;
+        let in_system = &mut self.entries[self.first..];
+        let mut index = in_system.len() - 1;
         // Only attempts in service can finish later.
-        while place > 0 && present[place - 1].0 > finish_ns {
-            present[place] = present[place - 1];
-            place -= 1;
+        while index > 0 && in_system[index - 1].0 > finish_ns {
+            in_system[index] = in_system[index - 1];
+            index -= 1;
         }
-        present[place] = (finish_ns, sojourn_ns);
+        in_system[index] = (finish_ns, sojourn_ns);
     }
 }
 
 impl FifoServers {
+    /// Creates an idle server for each ID.
     pub fn new(setup: &Setup, ids: impl ExactSizeIterator<Item = ServerId>) -> Self {
-        let callers = vec![0; ids.len()];
+        let arrival_counts = vec![0; ids.len()];
         let server = |id| Server {
             group: setup.group_of(id) as u32,
             ..Server::default()
         };
         Self {
             servers: ids.map(server).collect(),
-            callers,
-            meeting: Vec::new(),
+            arrival_counts,
+            contended: Vec::new(),
         }
     }
 
-    /// Most attempts are the only one of a tick at their server, and need no sorting.
+    /// Processes the messages of one tick.
+    ///
+    /// Most messages are the only one for their server in the tick. Only the others are sorted.
     pub(super) fn serve(
         &mut self,
-        shift: &mut Shift<'_>,
+        context: &mut Shift<'_>,
         inbox: &[Dispatch],
         sorter: &mut Sorter<Dispatch>,
     ) {
         let Self {
             servers,
-            callers,
-            meeting,
+            arrival_counts,
+            contended,
             ..
         } = self;
-        let (servers, callers) = (&mut servers[..], &mut callers[..]);
-        let is_far = servers.len() > NEAR;
-        let first = shift.first;
+        let (servers, arrival_counts) = (&mut servers[..], &mut arrival_counts[..]);
+        let prefetch = servers.len() > MAX_SERVERS_WITHOUT_PREFETCH;
+        let first = context.first;
         let index = |dispatch: &Dispatch| (dispatch.server - first) as usize;
         let mut sum = 0;
         for dispatch in inbox {
-            let callers = &mut callers[index(dispatch)];
-            *callers = 1 + u8::from(*callers > 0);
-            if is_far {
-                // Prefetches: these reads do not depend on each other, so they overlap.
+            let arrival_counts = &mut arrival_counts[index(dispatch)];
+            *arrival_counts = 1 + u8::from(*arrival_counts > 0);
+            if prefetch {
+                // These reads are independent, so the CPU overlaps their cache misses.
                 let entries = &servers[index(dispatch)].attempts.entries;
                 sum ^= entries.last().map_or(0, |last| last.0);
             }
         }
         std::hint::black_box(sum);
-        meeting.clear();
+        contended.clear();
         for dispatch in inbox {
             let server = index(dispatch);
-            if callers[server] == 1 {
-                callers[server] = 0;
-                servers[server].serve(shift, dispatch);
+            if arrival_counts[server] == 1 {
+                arrival_counts[server] = 0;
+                servers[server].serve(context, dispatch);
             } else {
-                meeting.push(*dispatch);
+                contended.push(*dispatch);
             }
         }
-        if meeting.is_empty() {
+        if contended.is_empty() {
             return;
         }
         let by_time = |d: &Dispatch| (d.server, d.offset_ns, d.node, d.attempt);
         let less = |a: &Dispatch, b: &Dispatch| by_time(a) < by_time(b);
         for dispatch in sorter.sort(
-            meeting.iter().copied(),
+            contended.iter().copied(),
             servers.len() as u64,
             |d| d.server - first,
             less,
         ) {
-            callers[index(dispatch)] = 0;
-            servers[index(dispatch)].serve(shift, dispatch);
+            arrival_counts[index(dispatch)] = 0;
+            servers[index(dispatch)].serve(context, dispatch);
         }
     }
 
+    /// Returns the state of server `index` at the tick boundary `at_ns`.
     pub fn snapshot(&mut self, setup: &Setup, index: u32, at_ns: Nanos) -> Snapshot {
         let server = &mut self.servers[index as usize];
         server.complete_before(at_ns);
         let capacity = setup.groups[server.group as usize].capacity;
-        let in_server = server.attempts.present().len() as u32;
+        let in_server = server.attempts.in_system().len() as u32;
         let active = in_server.min(capacity);
         Snapshot {
             active,
@@ -160,6 +172,7 @@ impl FifoServers {
         }
     }
 
+    /// Returns the results of server `index` for a run that ends at `end_ns`.
     pub fn result(&mut self, setup: &Setup, index: usize, end_ns: Nanos) -> ServerResult {
         let Snapshot {
             active, waiting, ..
@@ -179,6 +192,7 @@ impl FifoServers {
 }
 
 impl Server {
+    /// Adds the attempts that finish before `limit_ns` to the mean latency.
     #[inline]
     fn complete_before(&mut self, limit_ns: Nanos) {
         while let Some(&(finish_ns, sojourn_ns)) = self.attempts.entries.get(self.attempts.first)
@@ -189,9 +203,9 @@ impl Server {
         }
     }
 
-    /// Removes the attempts that have left, if they are the majority: constant time per attempt.
+    /// Drops the finished attempts if they are the majority, which takes amortized O(1) time.
     #[cold]
-    fn make_room(&mut self, at_ns: Nanos) {
+    fn compact(&mut self, at_ns: Nanos) {
         self.complete_before(at_ns);
         let Attempts { entries, first } = &mut self.attempts;
         if *first > entries.len() / 2 {
@@ -199,9 +213,10 @@ impl Server {
         }
     }
 
+    /// Processes an attempt or a health check, and schedules its response.
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
-    pub(super) fn serve(&mut self, shift: &mut Shift<'_>, dispatch: &Dispatch) {
+    pub(super) fn serve(&mut self, context: &mut Shift<'_>, dispatch: &Dispatch) {
         let Dispatch {
             offset_ns,
             server,
@@ -209,51 +224,60 @@ impl Server {
             demand,
             ..
         } = *dispatch;
-        let at_ns = shift.start_ns + Nanos::from(offset_ns);
+        let at_ns = context.start_ns + Nanos::from(offset_ns);
         if let Message::Check(delay_ns) = dispatch.message() {
-            return self.check(shift, at_ns, dispatch, delay_ns);
+            return self.check(context, at_ns, dispatch, delay_ns);
         }
-        let (status, done_ns, spent_ns) = self.admit(shift.setup, shift.meters, at_ns, demand);
-        let network = &mut shift.network[(server - shift.first) as usize];
-        let setup = shift.setup;
-        // Who they are matters only where delays differ: five instructions a request.
+        let (status, done_ns, spent_ns) = self.admit(context.setup, context.meters, at_ns, demand);
+        let network = &mut context.network[(server - context.first) as usize];
+        let setup = context.setup;
+        // Checking for a constant delay first saves five instructions per request.
         let delay_ns = setup.server_node.constant_ns();
         let delay_ns = delay_ns.unwrap_or_else(|| setup.to_node_ns(server, node, network));
-        let answer_ns = done_ns + delay_ns;
+        let response_ns = done_ns + delay_ns;
         let time = ServiceTime {
             service_ns: spent_ns,
             writing_ns: 0,
         };
-        shift
+        context
             .out
-            .push_served(&setup.ticks, dispatch, (answer_ns, status), time);
+            .push_served(&setup.ticks, dispatch, (response_ns, status), time);
     }
 
-    /// Answers a health check. One that is a request waits like a request, but takes no time.
+    /// Responds to a health check. A check that is a request queues like one, but has no service
+    /// time.
     #[cold]
     #[inline(never)]
-    fn check(&mut self, shift: &mut Shift<'_>, at_ns: Nanos, dispatch: &Dispatch, delay_ns: Nanos) {
-        let group = &shift.setup.groups[self.group as usize];
+    fn check(
+        &mut self,
+        context: &mut Shift<'_>,
+        at_ns: Nanos,
+        dispatch: &Dispatch,
+        delay_ns: Nanos,
+    ) {
+        let group = &context.setup.groups[self.group as usize];
         let (mut status, mut done_ns) = (Status::Ok, at_ns);
-        if shift
+        if context
             .setup
             .health
             .health_checks
             .is_some_and(|checks| checks.are_requests())
         {
-            if self.attempts.below_ns(group.room, at_ns) > at_ns {
+            if self.attempts.earliest_below_ns(group.room, at_ns) > at_ns {
                 status = Status::Full;
             } else {
-                done_ns = self.attempts.below_ns(group.capacity, at_ns);
+                done_ns = self.attempts.earliest_below_ns(group.capacity, at_ns);
             }
         }
-        shift
+        context
             .out
-            .push(&shift.setup.ticks, dispatch, done_ns + delay_ns, status);
+            .push(&context.setup.ticks, dispatch, done_ns + delay_ns, status);
     }
 
-    /// Admits or refuses an attempt; returns when it ends at the server, and its busy time inside the measurement
-    /// window [ns].
+    /// Admits or rejects an attempt.
+    ///
+    /// Returns its status, the time at which it leaves the server, and its service time within the
+    /// measurement window.
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
     fn admit(
@@ -264,16 +288,16 @@ impl Server {
         demand: u64,
     ) -> (Status, Nanos, Nanos) {
         if self.attempts.entries.len() == self.attempts.entries.capacity() {
-            self.make_room(at_ns);
+            self.compact(at_ns);
         }
         self.arrivals = self.arrivals.wrapping_add(1);
         let group = &setup.groups[self.group as usize];
-        // Completions go before arrivals of the same moment.
-        if self.attempts.below_ns(group.room, at_ns) > at_ns {
+        // At equal times, completions come before arrivals.
+        if self.attempts.earliest_below_ns(group.room, at_ns) > at_ns {
             self.full += 1;
             return (Status::Full, at_ns, 0);
         }
-        let begin_ns = self.attempts.below_ns(group.capacity, at_ns);
+        let begin_ns = self.attempts.earliest_below_ns(group.capacity, at_ns);
         let finish_ns = begin_ns + group.service_ns(demand, setup.demand_is_service, None);
         let spent_ns = if meters.complete(setup, at_ns, begin_ns, finish_ns) {
             finish_ns - begin_ns
@@ -281,7 +305,7 @@ impl Server {
             overlap_ns(setup, begin_ns, finish_ns)
         };
         self.busy_ns += spent_ns;
-        // By way of `i64`: one instruction, where `u64` takes a branch.
+        // Converting from `i64` is one instruction, whereas `u64` needs a branch.
         let sojourn_ns = (finish_ns - at_ns).cast_signed() as f32;
         self.attempts.insert(finish_ns, sojourn_ns);
         (Status::Ok, finish_ns, spent_ns)

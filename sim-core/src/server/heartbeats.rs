@@ -1,4 +1,4 @@
-//! When servers send heartbeats, and to which load balancers.
+//! When servers send heartbeats, and to which nodes.
 
 use std::collections::BTreeMap;
 
@@ -14,21 +14,26 @@ use crate::config::Fanout;
 use crate::config::setup::Setup;
 use crate::messages::{Mailbox, Report};
 
+/// The heartbeat schedule and the heartbeats in transit for one shard of servers.
 #[derive(Component, Debug)]
 pub struct Heartbeats {
-    /// By quantum: indexes of servers in the shard, with the exact time of their next heartbeat [ns].
+    /// Upcoming heartbeats by quantum, as `(index in the shard, exact due time)`.
     pub due: Wheel<(u32, Nanos)>,
-    /// Of servers that are not there: the exact time of their next heartbeat [ns], and its quantum.
+    /// For each server that is not in the fleet, the `(exact due time, quantum)` of the heartbeat
+    /// that it skipped first.
     pub absent: BTreeMap<u32, (Nanos, u64)>,
+    /// Each server's random stream for heartbeat timing, loss and recipients.
     pub streams: Vec<Stream>,
+    /// The active heartbeat faults.
     pub misreports: Misreports,
-    /// Heartbeats that arrive at all nodes at once, in the order of [`Places`].
+    /// Heartbeats that reach all nodes at the same time, ordered by [`ServerLayout`].
     pub to_all: Mailbox<Report>,
-    /// Others, with their node.
+    /// Heartbeats for a single node, as `(node, heartbeat)`.
     pub to_one: Mailbox<(u32, Report)>,
 }
 
 impl Heartbeats {
+    /// Schedules the first heartbeat of the servers `first..first + len`.
     pub fn new(setup: &Setup, first: u32, len: u32) -> Self {
         let mut due = Wheel::new(2 * setup.heartbeat.interval_ns / setup.ticks.quantum_ns);
         let streams = (0..len).map(|server| {
@@ -49,7 +54,10 @@ impl Heartbeats {
         }
     }
 
-    /// A server is there, from `quantum` on if it was not: its heartbeats have the rhythm that they would have had.
+    /// Resumes the heartbeats of a server that joins the fleet in `quantum`.
+    ///
+    /// The server keeps the schedule that it would have had if it had been present all along. Does
+    /// nothing if it was present.
     pub fn resume(&mut self, setup: &Setup, server: u32, quantum: u64) {
         let Some((mut due_ns, mut next)) = self.absent.remove(&server) else {
             return;
@@ -62,7 +70,7 @@ impl Heartbeats {
     }
 }
 
-/// Time of a server's first heartbeat [ns].
+/// Returns the time of a server's first heartbeat.
 pub fn first_due_ns(setup: &Setup, stream: &mut Stream) -> Nanos {
     let interval_ns = setup.heartbeat.interval_ns;
     if setup.heartbeat.synchronised {
@@ -72,7 +80,8 @@ pub fn first_due_ns(setup: &Setup, stream: &mut Stream) -> Nanos {
     }
 }
 
-/// The order of the servers in columns: by the quantum of their first heartbeat if that is faster, else by id.
+/// Returns the storage order of per-server arrays: by first heartbeat if the run benefits from
+/// that, otherwise by ID.
 pub fn places(setup: &Setup) -> Places {
     if !setup.is_by_phase() {
         return Places::default();
@@ -86,7 +95,8 @@ pub fn places(setup: &Setup) -> Places {
     Places::in_order(&servers)
 }
 
-/// Time of the heartbeat after the one at `at_ns`: `interval * U(1 - jitter, 1 + jitter)` later.
+/// Returns the time of the heartbeat after the one at `at_ns`, which is `interval * U(1 - jitter, 1
+/// + jitter)` later.
 pub fn next_due_ns(setup: &Setup, at_ns: Nanos, stream: &mut Stream) -> Nanos {
     let heartbeat = &setup.heartbeat;
     if heartbeat.jitter == 0.0 {
@@ -96,18 +106,21 @@ pub fn next_due_ns(setup: &Setup, at_ns: Nanos, stream: &mut Stream) -> Nanos {
     at_ns + (heartbeat.interval_ns as f64 * factor) as Nanos
 }
 
-/// The quantum in which a heartbeat is sent. A server sends at most one in a quantum.
+/// Returns the quantum in which a heartbeat due at `due_ns` is sent. It is after `previous`,
+/// because a server sends at most one heartbeat per quantum.
 pub fn quantum_after(setup: &Setup, due_ns: Nanos, previous: u64) -> u64 {
     setup.ticks.quantum_from(due_ns).max(previous + 1)
 }
 
+/// Returns the quantum in which a heartbeat sent in `quantum` is merged after a network delay.
 pub fn arrival_quantum(setup: &Setup, quantum: u64, delay_ns: Nanos) -> u64 {
     setup
         .ticks
         .quantum_from(quantum * setup.ticks.quantum_ns + delay_ns)
 }
 
-/// Calls `deliver` with the node and the quantum of arrival of each heartbeat.
+/// Chooses the recipients of one heartbeat, and calls `deliver(node, arrival quantum)` for each
+/// copy that is not lost.
 pub fn send(
     setup: &Setup,
     server: ServerId,
@@ -116,7 +129,7 @@ pub fn send(
     mut misreport: Option<&mut Misreport>,
     mut deliver: impl FnMut(u32, u64),
 ) {
-    let mut to = |node: u32, stream: &mut Stream| {
+    let mut send_to = |node: u32, stream: &mut Stream| {
         if setup.heartbeat.loss > 0.0 && stream.random_bool(setup.heartbeat.loss) {
             return;
         }
@@ -129,16 +142,16 @@ pub fn send(
         }
     };
     match setup.heartbeat.fanout {
-        Fanout::All => (0..setup.nodes).for_each(|node| to(node, stream)),
-        Fanout::Home(k) => (0..k).for_each(|i| to((server.0 + i) % setup.nodes, stream)),
+        Fanout::All => (0..setup.nodes).for_each(|node| send_to(node, stream)),
+        Fanout::Home(k) => (0..k).for_each(|i| send_to((server.0 + i) % setup.nodes, stream)),
         Fanout::Random(k) => {
-            // `k` distinct nodes in `k` draws: the algorithm of Floyd (Bentley and Floyd 1987).
+            // Floyd's algorithm picks `k` distinct nodes in `k` draws (Bentley and Floyd 1987).
             let mut drawn = Vec::with_capacity(k as usize);
             for last in setup.nodes - k..setup.nodes {
                 let node = stream.random_range(0..=last);
                 let node = if drawn.contains(&node) { last } else { node };
                 drawn.push(node);
-                to(node, stream);
+                send_to(node, stream);
             }
         }
     }

@@ -1,10 +1,11 @@
-//! The latency that a server reports in its responses to probes: an estimate for the present load.
+//! The latency estimate that a server returns to Prequal's probes.
 //!
-//! Prequal (Wydrowski et al., NSDI 2024): the median of recent latencies that were measured near the present load. Here:
-//! of the last `KEPT` completions, the `NEAREST` in load, newer ones first. The paper gives neither number.
+//! Prequal (Wydrowski et al., NSDI 2024) uses the median of recent latencies that were measured at
+//! about the current load. This module takes the [`NEAREST_SAMPLES`] samples closest in load from
+//! the last [`WINDOW_LEN`] completions, and prefers newer ones. The paper gives neither number.
 //!
-//! The estimate decays while nothing is completed (`heartbeat.latency_decay`). Otherwise policies would avoid a server for
-//! ever after a few slow completions.
+//! The estimate decays while nothing completes (`heartbeat.latency_decay`). Otherwise a few slow
+//! completions would make policies avoid a server permanently.
 
 use std::cmp::Reverse;
 
@@ -12,9 +13,12 @@ use super::LatencyMean;
 use crate::base::sorted_window::SortedWindow;
 use crate::base::time::Nanos;
 
-const KEPT: usize = 64;
-const NEAREST: usize = 9;
+/// Number of recent completions that are kept.
+const WINDOW_LEN: usize = 64;
+/// Number of samples whose median is the estimate.
+const NEAREST_SAMPLES: usize = 9;
 
+/// A server's recent latencies, each with the load that the request found on arrival.
 #[derive(Clone, Debug)]
 pub struct LatencySamples {
     samples: SortedWindow<Sample>,
@@ -24,17 +28,17 @@ pub struct LatencySamples {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Sample {
-    /// Requests in the server when this one arrived.
-    met: u32,
-    number: u64,
-    /// [ns], as bits: these order numbers that are not negative.
+    /// Number of requests in the server when this one arrived.
+    load_at_arrival: u32,
+    sequence: u64,
+    /// The bits of the `f32` latency. For non-negative floats, they sort like the values.
     latency_bits: u32,
 }
 
 impl Default for LatencySamples {
     fn default() -> Self {
         Self {
-            samples: SortedWindow::new(KEPT),
+            samples: SortedWindow::new(WINDOW_LEN),
             added: 0,
             newest_ns: 0,
         }
@@ -42,19 +46,21 @@ impl Default for LatencySamples {
 }
 
 impl LatencySamples {
-    /// `met`: requests in the server when this one arrived.
-    pub fn add(&mut self, at_ns: Nanos, met: u32, latency_ns: f32) {
+    /// Records a request that completed at `at_ns`, and found `load_at_arrival` others in the
+    /// server.
+    pub fn add(&mut self, at_ns: Nanos, load_at_arrival: u32, latency_ns: f32) {
         let latency_bits = latency_ns.to_bits();
         self.samples.add(Sample {
-            met,
-            number: self.added,
+            load_at_arrival,
+            sequence: self.added,
             latency_bits,
         });
         self.added += 1;
         self.newest_ns = at_ns;
     }
 
-    /// For a request that arrives now and finds `load` others; 0 before the first completion.
+    /// Estimates the latency of a request that arrives at `at_ns` and finds `load` others. Returns
+    /// 0 before the first completion.
     pub fn estimate_ns(&self, at_ns: Nanos, load: u32, decay_ns: Option<Nanos>) -> f32 {
         let mean_ns = self.median_ns(load);
         LatencyMean {
@@ -65,18 +71,29 @@ impl LatencySamples {
     }
 
     fn median_ns(&self, load: u32) -> f32 {
-        let all = self.samples.sorted();
-        let (mut below, mut above) = all.split_at(all.partition_point(|sample| sample.met < load));
-        // The first ones above, which have met the same load. On both sides the newest is the last.
+        let samples = self.samples.sorted();
+        let (mut below, mut above) =
+            samples.split_at(samples.partition_point(|sample| sample.load_at_arrival < load));
+        // `right` is the next run of samples with equal load from `above`. Taking from the end of
+        // `right` or `below` yields the newest sample of the nearest load.
         let mut right = &above[..0];
-        let (mut nearest, mut count) = ([0; NEAREST], 0);
-        while count < NEAREST {
+        let (mut nearest, mut count) = ([0; NEAREST_SAMPLES], 0);
+        while count < NEAREST_SAMPLES {
             if right.is_empty()
-                && let Some(&Sample { met, .. }) = above.first()
+                && let Some(&Sample {
+                    load_at_arrival, ..
+                }) = above.first()
             {
-                (right, above) = above.split_at(above.partition_point(|sample| sample.met == met));
+                (right, above) = above.split_at(
+                    above.partition_point(|sample| sample.load_at_arrival == load_at_arrival),
+                );
             }
-            let order = |sample: &Sample| (sample.met.abs_diff(load), Reverse(sample.number));
+            let order = |sample: &Sample| {
+                (
+                    sample.load_at_arrival.abs_diff(load),
+                    Reverse(sample.sequence),
+                )
+            };
             let is_left = match (below.last(), right.last()) {
                 (Some(left), Some(right)) => order(left) < order(right),
                 (left, _) => left.is_some(),
@@ -114,16 +131,16 @@ mod tests {
     proptest! {
         #[test]
         fn the_estimate_is_the_median_of_the_nearest(
-            all in proptest::collection::vec((0_u32..12, 1_u32..1_000), 0..150),
+            completions in proptest::collection::vec((0_u32..12, 1_u32..1_000), 0..150),
             load in 0_u32..14,
         ) {
             let mut samples = LatencySamples::default();
-            for &(met, ns) in &all {
-                samples.add(7, met, ns as f32);
+            for &(load_at_arrival, ns) in &completions {
+                samples.add(7, load_at_arrival, ns as f32);
             }
-            let mut kept: Vec<_> = all.iter().rev().take(KEPT).collect();
-            kept.sort_by_key(|(met, _)| met.abs_diff(load)); // Stable: newer ones first.
-            let mut near: Vec<u32> = kept.iter().take(NEAREST).map(|(_, ns)| *ns).collect();
+            let mut kept: Vec<_> = completions.iter().rev().take(WINDOW_LEN).collect();
+            kept.sort_by_key(|(load_at_arrival, _)| load_at_arrival.abs_diff(load)); // Stable: newer ones first.
+            let mut near: Vec<u32> = kept.iter().take(NEAREST_SAMPLES).map(|(_, ns)| *ns).collect();
             near.sort_unstable();
             let median = near.get(near.len() / 2).copied().unwrap_or(0);
             prop_assert_eq!(samples.median_ns(load).to_bits(), (median as f32).to_bits());

@@ -1,23 +1,27 @@
-//! The slot-time that each server offers to new requests inside the measurement window, by the planned changes.
+//! Available slot time per server, which is the denominator of utilization.
+//!
+//! It follows from the fault schedule alone. A server that is down, draining or absent has no
+//! available slots.
 
 use super::overlap_ns;
 use crate::base::time::Nanos;
 use crate::config::fault_schedule::Change;
 use crate::config::setup::Setup;
 
+/// One server's state while the fault schedule is replayed.
 #[derive(Clone, Copy, Debug, Default)]
-struct Offer {
+struct Availability {
     slots: u32,
-    /// Added, and not yet removed.
+    /// Whether the server has been added and not yet removed.
     is_present: bool,
     is_down: bool,
     is_draining: bool,
-    /// Everything before this moment is part of `slot_ns`.
+    /// The time up to which `slot_ns` has been accumulated.
     until_ns: Nanos,
     slot_ns: u128,
 }
 
-impl Offer {
+impl Availability {
     fn advance(&mut self, setup: &Setup, at_ns: Nanos) {
         if self.is_present && !self.is_down && !self.is_draining {
             let length_ns = overlap_ns(setup, self.until_ns, at_ns);
@@ -47,23 +51,29 @@ impl Offer {
     }
 }
 
-/// By server [ns].
+/// Returns each server's available slots, integrated over the measurement window.
 pub fn offered_ns(setup: &Setup) -> Vec<u128> {
-    let offer = |(server, &capacity): (u32, &u16)| Offer {
+    let availability = |(server, &capacity): (u32, &u16)| Availability {
         slots: capacity.into(),
         is_present: server < setup.configured,
-        ..Offer::default()
+        ..Availability::default()
     };
-    let mut offers: Vec<Offer> = (0..).zip(&*setup.capacities).map(offer).collect();
+    let mut servers: Vec<Availability> = (0..).zip(&*setup.capacities).map(availability).collect();
     for planned in &setup.plan.servers {
-        let hit = planned.first as usize..planned.end as usize;
-        for (offer, &capacity) in offers[hit.clone()].iter_mut().zip(&setup.capacities[hit]) {
-            offer.advance(setup, planned.quantum * setup.ticks.quantum_ns);
-            offer.change(planned.change, capacity.into());
+        let targets = planned.first as usize..planned.end as usize;
+        for (availability, &capacity) in servers[targets.clone()]
+            .iter_mut()
+            .zip(&setup.capacities[targets])
+        {
+            availability.advance(setup, planned.quantum * setup.ticks.quantum_ns);
+            availability.change(planned.change, capacity.into());
         }
     }
-    for offer in &mut offers {
-        offer.advance(setup, setup.window_end_ns);
+    for availability in &mut servers {
+        availability.advance(setup, setup.window_end_ns);
     }
-    offers.iter().map(|offer| offer.slot_ns).collect()
+    servers
+        .iter()
+        .map(|availability| availability.slot_ns)
+        .collect()
 }

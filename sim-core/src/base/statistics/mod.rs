@@ -1,31 +1,36 @@
-//! Statistics of several replications: confidence intervals, paired differences, imbalance.
+//! Statistics over replications: confidence intervals, paired differences and imbalance.
 
 pub mod ranking;
-pub mod target; // how many replications are enough // which alternative is best
+pub mod target;
 
-/// Confidence of every interval that lbsim reports.
+/// Confidence level of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
 
+/// A sample mean with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
 pub struct Interval {
+    /// The sample mean.
     pub mean: f64,
-    /// `None` for a single value: its spread is unknown, not 0.
+    /// Half the width of the interval. `None` for a single value, whose spread is unknown.
     pub half_width: Option<f64>,
-    /// Some of the values are lower bounds, so the mean is one.
+    /// Whether the mean is only a lower bound, because some of the values are lower bounds.
     pub is_lower_bound: bool,
 }
 
 impl Interval {
+    /// Returns the lower end of the interval, or `None` if its width is unknown.
     pub fn low(&self) -> Option<f64> {
         self.half_width.map(|half| self.mean - half)
     }
 
+    /// Returns the upper end of the interval, or `None` if its width is unknown.
     pub fn high(&self) -> Option<f64> {
         self.half_width.map(|half| self.mean + half)
     }
 }
 
-/// The mean of independent values and its Student-t interval. `None` without values.
+/// Returns the mean of independent values with its Student-t interval, or `None` if there are no
+/// values.
 pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
     let n = values.len() as f64;
     let degrees = (values.len() as u32).checked_sub(1)?;
@@ -39,17 +44,22 @@ pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
     })
 }
 
+/// The mean difference between paired values, such as two policies on the same seeds.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
 pub struct PairedDifference {
-    /// Of `value - baseline`.
+    /// Mean and confidence interval of `value - baseline`.
     pub interval: Interval,
-    /// How many times as many replications independent runs would have needed: the sum of both variances, over the
-    /// variance of the difference. `None` for fewer than two pairs, and if all differences are equal.
+    /// The factor by which pairing reduces the number of replications needed: the sum of both
+    /// variances, divided by the variance of the difference. `None` for fewer than two pairs, or if
+    /// all differences are equal.
     pub variance_reduction: Option<f64>,
 }
 
-/// The mean difference of pairs. With common random numbers its interval is far narrower than that of independent
-/// runs. `None` without values; both slices are equally long.
+/// Returns the mean of `values[i] - baseline[i]` with its interval, or `None` if there are no
+/// pairs.
+///
+/// With common random numbers, this interval is much narrower than one from independent runs. The
+/// slices must have the same length.
 pub fn paired_difference(
     values: &[f64],
     baseline: &[f64],
@@ -68,7 +78,9 @@ pub fn paired_difference(
     })
 }
 
-/// The values of the replications that both have. Replications ascend.
+/// Returns the values and baseline values of the replications that both inputs contain.
+///
+/// Each input holds `(replication, value)` in ascending order of replication.
 pub fn pairs(values: &[(u32, f64)], baseline: &[(u32, f64)]) -> (Vec<f64>, Vec<f64>) {
     let both = values.iter().filter_map(|(replication, value)| {
         let at = baseline.binary_search_by_key(replication, |(replication, _)| *replication);
@@ -77,7 +89,7 @@ pub fn pairs(values: &[(u32, f64)], baseline: &[(u32, f64)]) -> (Vec<f64>, Vec<f
     both.unzip()
 }
 
-/// The sample variance; `None` for fewer than two values.
+/// Returns the sample variance, or `None` for fewer than two values.
 fn variance(values: &[f64]) -> Option<f64> {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;
@@ -90,11 +102,11 @@ fn variance(values: &[f64]) -> Option<f64> {
     (values.len() > 1).then(|| squares() / (n - 1.0))
 }
 
-/// The `t` for which a Student-t variable with `degrees >= 1` degrees of freedom lies in `[-t, t]` with probability
-/// `confidence`, in `(0, 1)`.
+/// Returns the two-sided critical value of Student's t-distribution.
 ///
-/// For whole degrees the distribution is a finite sum in the angle `theta`, `tan(theta) = t / sqrt(degrees)`
-/// (Abramowitz and Stegun 26.7.3 and 26.7.4). Bisection finds the angle. O(degrees).
+/// `degrees` must be at least 1, and `confidence` in `(0, 1)`. For integer degrees of freedom, the
+/// distribution is a finite sum in the angle `theta`, where `tan(theta) = t / sqrt(degrees)`
+/// (Abramowitz and Stegun 26.7.3 and 26.7.4). Bisection finds that angle in O(degrees) time.
 pub fn student_t(degrees: u32, confidence: f64) -> f64 {
     assert!(degrees >= 1, "no spread is known from a single value");
     assert!(
@@ -115,7 +127,7 @@ pub fn student_t(degrees: u32, confidence: f64) -> f64 {
     }
 }
 
-/// `P(|T| <= sqrt(degrees) tan(theta))`.
+/// Returns `P(|T| <= sqrt(degrees) tan(theta))` for a Student-t variable `T`.
 fn central_probability(degrees: u32, theta: f64) -> f64 {
     let (sin, cos) = (libm::sin(theta), libm::cos(theta));
     // Even degrees: sin (1 + 1/2 cos^2 + 1*3/(2*4) cos^4 + ...), powers up to degrees - 2.
@@ -136,14 +148,15 @@ fn central_probability(degrees: u32, theta: f64) -> f64 {
     }
 }
 
-/// The Gini coefficient of non-negative values: 0 if all are equal, near 1 if one has all. `None` without values, or if
-/// all are 0.
+/// Returns the Gini coefficient of non-negative values, or `None` if their sum is 0.
+///
+/// It is 0 if all values are equal, and approaches 1 if a single value holds the whole sum.
 pub fn gini(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let n = sorted.len() as f64;
     let total: f64 = sorted.iter().sum();
-    // Sen's form: sum over ranks i = 1..n of (2 i - n - 1) x_i, over n sum x_i.
+    // Sen's formula: sum((2i - n - 1) x_i) / (n sum(x_i)), over the ranks i = 1..n.
     let weighted: f64 = (1u32..)
         .zip(&sorted)
         .map(|(rank, x)| (2.0 * f64::from(rank) - n - 1.0) * x)
@@ -151,7 +164,7 @@ pub fn gini(values: &[f64]) -> Option<f64> {
     (total > 0.0).then(|| weighted / (n * total))
 }
 
-/// The largest of non-negative values over their mean. `None` without values, or if all are 0.
+/// Returns the maximum of non-negative values divided by their mean, or `None` if their sum is 0.
 pub fn max_over_mean(values: &[f64]) -> Option<f64> {
     let total: f64 = values.iter().sum();
     let largest = values.iter().copied().fold(0.0, f64::max);
@@ -193,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_cancel_what_they_share() {
+    fn pairing_removes_the_common_variance() {
         for (values, baseline, mean, reduction) in [
             (&[3.0, 52.0, 902.0][..], &[1.0, 50.0, 900.0][..], 2.0, None),
             (&[1.0, 2.0, 3.0], &[1.0, 3.0, 2.0], 0.0, Some(2.0)),

@@ -1,24 +1,29 @@
-//! Which of several alternatives is best on a metric, and which do not differ significantly from it.
+//! Finds the best of several candidates on one metric, and those that are not significantly worse.
 //!
-//! The alternative with the best mean is compared with each of the others, by the paired difference over the replications
-//! that both have. All `k - 1` statements together must be right with 95 % confidence, so each interval has the confidence
-//! `1 - 5 % / (k - 1)` (Bonferroni).
+//! The candidate with the best mean is compared with each other candidate by the paired difference
+//! over their common replications. All `k - 1` comparisons together must hold with 95% confidence,
+//! so each interval has the confidence `1 - 5% / (k - 1)` (Bonferroni correction).
 //!
-//! So with at least 95 % confidence the alternative that is truly best is either the one found, or does not differ
-//! significantly from it (Hsu 1984; Nelson and Matejcik 1995, with common random numbers).
+//! With at least 95% confidence, the truly best candidate is therefore either the winner or not
+//! significantly different from it (Hsu 1984; Nelson and Matejcik 1995 for common random numbers).
 //!
-//! A candidate that pays for its values elsewhere is compared too, but is never the best.
+//! A candidate can be barred from winning, for example if its low latency comes with a higher error
+//! rate. It is still compared with the winner.
 
 use super::{CONFIDENCE, PairedDifference, paired_difference, pairs};
 
+/// Whether lower or higher values of a metric are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
+    /// Lower values are better.
     Less,
+    /// Higher values are better.
     More,
 }
 
 impl Direction {
+    /// Returns the name of the direction in JSON output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Less => "less",
@@ -26,7 +31,7 @@ impl Direction {
         }
     }
 
-    /// Multiplied by this, the smaller value is the better one.
+    /// Returns the factor, 1 or -1, after which lower values are better.
     pub const fn sign(self) -> f64 {
         match self {
             Self::Less => 1.0,
@@ -35,47 +40,54 @@ impl Direction {
     }
 }
 
+/// One of the alternatives to rank.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Candidate {
-    /// Replications in which the metric is known, ascending, with its value.
+    /// `(replication, value)` for each replication that has the metric, in ascending order.
     pub values: Vec<(u32, f64)>,
-    /// It can be compared: its results describe a steady state.
+    /// Whether the candidate takes part. It does not if its runs reached no steady state.
     pub is_ranked: bool,
-    /// It may be called best: it does not pay for its values elsewhere.
+    /// Whether the candidate can win. It cannot if it is worse on a guardrail metric.
     pub may_lead: bool,
 }
 
-/// Comparison of a candidate with the best one.
+/// The comparison of one candidate with the winner.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rival {
+    /// Index of the candidate in the input of [`rank`].
     pub candidate: usize,
-    /// Its value minus that of the best. `None` without a common replication.
+    /// The candidate's value minus the winner's. `None` if they have no replication in common.
     pub difference: Option<PairedDifference>,
+    /// What the difference means.
     pub finding: Finding,
 }
 
+/// How a candidate compares with the winner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Significantly worse than the best.
+    /// The candidate is significantly worse.
     Worse,
-    /// The interval of the difference contains 0.
+    /// The difference is not significant, or below the resolution of the metric.
     NoDifference,
-    /// Not significantly worse, but it may not lead.
+    /// The candidate is not significantly worse, but it is barred from winning.
     Costly,
-    /// Fewer than two common replications.
+    /// The two have fewer than two replications in common, so significance is unknown.
     TooFew,
 }
 
+/// The winner among several candidates, and how each other candidate compares with it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ranking {
-    /// Index of the candidate with the best mean of those that may lead; of equal ones the first.
+    /// Index of the winner: the first candidate with the best mean among those that can win.
     pub best: usize,
-    /// The other ranked candidates, best mean first.
+    /// The other ranked candidates, from the best mean to the worst.
     pub rivals: Vec<Rival>,
 }
 
-/// `None` if no candidate may lead. Values that differ by less than the share `resolution` are equal as far as the metric
-/// can tell.
+/// Ranks `candidates`. Returns `None` if none of them can win.
+///
+/// A difference of less than `resolution`, as a fraction of the winner's mean, is never
+/// significant.
 pub fn ranking(better: Direction, resolution: f64, candidates: &[Candidate]) -> Option<Ranking> {
     let mut order: Vec<(usize, f64)> = candidates
         .iter()
@@ -167,13 +179,13 @@ mod tests {
             is_ranked: false,
             ..candidate(&[1.0, 1.0])
         };
-        let found = ranking(
+        let result = ranking(
             Direction::Less,
             0.0,
             &[unsteady.clone(), candidate(&[5.0, 5.0]), candidate(&[])],
         );
         assert_eq!(
-            found,
+            result,
             Some(Ranking {
                 best: 1,
                 rivals: Vec::new()
@@ -181,17 +193,17 @@ mod tests {
         );
         assert_eq!(ranking(Direction::Less, 0.0, &[unsteady]), None);
 
-        let of = |values: &[(u32, f64)]| Candidate {
+        let with_values = |values: &[(u32, f64)]| Candidate {
             values: values.to_vec(),
             ..candidate(&[])
         };
-        let best = of(&[(0, 1.0), (2, 3.0), (3, 5.0)]);
+        let best = with_values(&[(0, 1.0), (2, 3.0), (3, 5.0)]);
         let against =
             |rival| ranking(Direction::Less, 0.0, &[best.clone(), rival]).expect("ranked ones");
-        let common = against(of(&[(1, 90.0), (2, 13.0), (3, 15.0)]));
+        let common = against(with_values(&[(1, 90.0), (2, 13.0), (3, 15.0)]));
         let difference = common.rivals[0].difference.expect("two pairs").interval;
         assert_eq!((difference.mean, difference.half_width), (10.0, Some(0.0)));
-        for rival in [of(&[(7, 90.0)]), of(&[(0, 90.0)])] {
+        for rival in [with_values(&[(7, 90.0)]), with_values(&[(0, 90.0)])] {
             assert_eq!(findings(&against(rival)), [(1, Finding::TooFew)]);
         }
     }
@@ -200,13 +212,13 @@ mod tests {
     fn differences_below_the_resolution_are_none() {
         let candidates = [[100.0, 100.0], [100.1, 100.1]].map(|values| candidate(&values));
         for (resolution, expected) in [(0.0, Finding::Worse), (0.002, Finding::NoDifference)] {
-            let found = ranking(Direction::Less, resolution, &candidates).expect("ranked ones");
-            assert_eq!(found.rivals[0].finding, expected, "{resolution}");
+            let result = ranking(Direction::Less, resolution, &candidates).expect("ranked ones");
+            assert_eq!(result.rivals[0].finding, expected, "{resolution}");
         }
     }
 
     #[test]
-    fn who_pays_elsewhere_never_leads() {
+    fn a_barred_candidate_never_wins() {
         let costly = |values| Candidate {
             may_lead: false,
             ..candidate(values)
@@ -218,31 +230,32 @@ mod tests {
             costly(&[20.0, 20.1]),
             costly(&[9.0]),
         ];
-        let found = ranking(Direction::Less, 0.0, &candidates).expect("one may lead");
+        let result = ranking(Direction::Less, 0.0, &candidates).expect("one may lead");
         let expected = [
             (0, Finding::Costly),
             (4, Finding::Costly),
             (2, Finding::Costly),
             (3, Finding::Worse),
         ];
-        assert_eq!((found.best, findings(&found)), (1, expected.to_vec()));
+        assert_eq!((result.best, findings(&result)), (1, expected.to_vec()));
         assert_eq!(ranking(Direction::Less, 0.0, &[costly(&[1.0, 1.0])]), None);
     }
 
-    /// Goal: the truly best is called worse in at most 5 % of comparisons, however many take part.
-    /// Method: 2 000 comparisons of 6 equal candidates over 5 replications; candidate 0 counts as the best.
+    /// The truly best candidate may be called worse in at most 5% of comparisons. The test ranks
+    /// six equal candidates over five replications 2,000 times, and treats candidate 0 as the best.
     #[test]
     fn the_best_is_seldom_called_worse() {
         let normal = Normal::default();
-        let is_wrong = |number: &u64| {
-            let mut stream = stream(*number, 3, Purpose::Demand, 0);
+        let is_wrong = |seed: &u64| {
+            let mut stream = stream(*seed, 3, Purpose::Demand, 0);
             let shared: [f64; 5] = std::array::from_fn(|_| 10.0 * normal.draw(&mut stream));
-            let mut draw = |_| candidate(&shared.map(|luck| luck + normal.draw(&mut stream)));
+            let mut draw =
+                |_| candidate(&shared.map(|common_noise| common_noise + normal.draw(&mut stream)));
             let candidates: Vec<Candidate> = (0..6).map(&mut draw).collect();
             let result = ranking(Direction::Less, 0.0, &candidates).expect("ranked ones");
             findings(&result).contains(&(0, Finding::Worse))
         };
-        // 100 are allowed on average; more than 140 would be four standard deviations too many.
+        // At 5%, the expected count is 100. A count of 140 is four standard deviations above that.
         let wrong = (0..2_000).filter(is_wrong).count();
         assert!((1..=140).contains(&wrong), "{wrong} of 2000");
     }

@@ -1,41 +1,45 @@
-//! How many replications are enough: the stopping rule.
+//! The stopping rule that decides how many replications to run.
 //!
-//! Replications are added until the interval of every target metric is narrow enough, or up to a limit. The rule is
-//! applied to the first `n` replications, for the values of `n` that [`counts`] lists. So the number of replications
-//! depends on their results, not on the order in which they finish.
+//! Replications are added until the confidence interval of every target metric is narrow enough, or
+//! a maximum is reached. The rule is applied to the first `n` replications, for each `n` in
+//! [`checkpoints`]. The final count therefore does not depend on the order in which runs finish.
 //!
-//! Stopping when an interval *looks* narrow is slightly too early on average (Chow and Robbins 1965: the stated
-//! confidence is reached in the limit of narrow targets). With 5 replications at first and 11 on average, the 95 %
-//! interval of the mean latency of an M/M/1 queue contained the true value in 91 % of 200 experiments
-//! (`sim-core/src/tests/coverage.rs`). Starting with more replications reduces the error.
+//! Stopping as soon as an interval looks narrow is slightly too early on average. The stated
+//! confidence holds only in the limit of narrow targets (Chow and Robbins 1965). In a test with an
+//! M/M/1 queue, with 5 initial replications and 11 on average, the 95% interval of the mean latency
+//! contained the true value in 91% of 200 experiments (`sim-core/src/tests/coverage.rs`). More
+//! initial replications reduce this error.
 
 use std::fmt;
 
 use super::{CONFIDENCE, Interval, mean_interval};
 
+/// The precision that a metric must reach before replications stop.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
+    /// Name of the metric.
     pub metric: String,
-    /// Largest half-width of its 95 % confidence interval.
+    /// Maximum half-width of the metric's 95% confidence interval.
     pub half_width: HalfWidth,
 }
 
-/// Above 0.
+/// A positive limit on the half-width of a confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HalfWidth {
-    /// Of the absolute value of the mean.
+    /// A percentage of the absolute value of the mean.
     Percent(f64),
-    /// In the unit of the metric.
+    /// A value in the unit of the metric.
     Absolute(f64),
 }
 
 impl HalfWidth {
+    /// Describes the accepted syntax, for error messages.
     pub const FORM: &str = "a share of the mean (\"5%\") or a number in the metric's unit (0.5)";
 
     /// Parses `"5%"`, or a number in the metric's unit.
     ///
     /// # Errors
-    /// The text is not a number above 0.
+    /// Returns a message if the text is not a positive number or percentage.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let percentage = text.strip_suffix('%').map(str::trim_end);
@@ -58,7 +62,7 @@ impl fmt::Display for HalfWidth {
 }
 
 impl Target {
-    /// Whether the replications with these values are enough; fewer than two never are.
+    /// Returns whether `values`, one per replication, reach the target. Fewer than two never do.
     pub fn is_met(&self, values: &[f64]) -> bool {
         let interval = mean_interval(values, CONFIDENCE);
         let Some(Interval {
@@ -77,10 +81,12 @@ impl Target {
     }
 }
 
-/// Numbers of replications: `least`, then each half as many again and at least one more, up to `cap`.
-pub fn counts(least: u32, cap: u32) -> impl Iterator<Item = u32> {
-    let next = move |&n: &u32| (n < cap).then(|| n.saturating_add((n / 2).max(1)).min(cap));
-    std::iter::successors(Some(least), next)
+/// Returns the replication counts at which the stopping rule is checked.
+///
+/// The counts start at `min` and grow by 50%, or by at least 1, until they reach `max`.
+pub fn counts(min: u32, max: u32) -> impl Iterator<Item = u32> {
+    let next = move |&n: &u32| (n < max).then(|| n.saturating_add((n / 2).max(1)).min(max));
+    std::iter::successors(Some(min), next)
 }
 
 #[cfg(test)]
@@ -89,7 +95,7 @@ mod tests {
 
     /// The half-width of 9, 10, 11 is t / sqrt(3) = 2.484, with t = 4.303 for 2 degrees of freedom.
     #[test]
-    fn a_target_is_met_from_its_width_on() {
+    fn a_target_is_met_when_the_interval_is_narrow_enough() {
         for (half_width, values, met) in [
             ("2.48", &[9.0, 10.0, 11.0][..], false),
             ("2.49", &[9.0, 10.0, 11.0], true),
@@ -114,7 +120,7 @@ mod tests {
         assert_eq!(
             counts(4, 2).collect::<Vec<_>>(),
             [4],
-            "the least comes before the cap"
+            "the minimum takes precedence over the maximum"
         );
     }
 }

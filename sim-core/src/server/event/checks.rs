@@ -1,5 +1,7 @@
-//! Health checks at a server. One that is a request waits like a request, but takes no time (that of a token, if it asks
-//! for one), and no metric counts it.
+//! How a server responds to health checks.
+//!
+//! A check that is a request queues like one. It has no service time, unless it asks an LLM server
+//! for a token. No metric counts it.
 
 use super::{Context, Job, Server};
 use crate::base::time::Nanos;
@@ -9,6 +11,7 @@ use crate::messages::{Dispatch, Status};
 use crate::server::fails_check;
 
 impl Server {
+    /// Handles a health check. `delay_ns` is the network delay of the response.
     pub(super) fn check(&mut self, cx: &mut Context<'_>, dispatch: &Dispatch, delay_ns: Nanos) {
         let config = cx.setup.health.health_checks.as_ref();
         let is_request = config.is_some_and(HealthChecks::are_requests);
@@ -19,7 +22,7 @@ impl Server {
             ..Job::default()
         };
         let Dispatch { node, attempt, .. } = *dispatch;
-        // Its kernel still accepts connections.
+        // The kernel of a hanging server still accepts connections.
         let is_accepted = self.is_down && self.end == End::Hanging && !self.is_absent;
         if is_accepted && config.is_some_and(HealthChecks::only_connect) {
             return self.answer_check(cx, job, Status::Ok);
@@ -44,7 +47,8 @@ impl Server {
         }
     }
 
-    /// A server that stands still answers afterwards; its connections are accepted all the time.
+    /// Sends the response to a check. During a pause, a request is delayed until the pause ends,
+    /// whereas a connection is accepted immediately.
     fn answer_check(&self, cx: &mut Context<'_>, mut job: Job, status: Status) {
         let config = cx.setup.health.health_checks.as_ref();
         let is_request = config.is_some_and(HealthChecks::are_requests);
@@ -53,24 +57,25 @@ impl Server {
                 .group
                 .conduct
                 .as_ref()
-                .and_then(|conduct| conduct.tokens.as_ref());
+                .and_then(|behavior| behavior.tokens.as_ref());
             let step_ns = self
                 .writing
                 .as_ref()
                 .zip(tokens)
-                .map(|(own, tokens)| own.step_ns(tokens));
+                .map(|(batch, tokens)| batch.step_ns(tokens));
             job.answer_delay_ns += step_ns.unwrap_or_default() as Nanos;
         }
         let resumes_ns = self
             .pace
             .as_ref()
             .filter(|_| is_request)
-            .map_or(0, |p| p.resumes_ns());
+            .map_or(0, |clock| clock.resumes_ns());
         job.answer_delay_ns += resumes_ns.saturating_sub(cx.at_ns);
         cx.response(&job, status);
     }
 
-    /// There is a free slot: answers the checks that come before the next waiting request.
+    /// Responds to the queued checks that are ahead of the next attempt. Call it when a slot is
+    /// free.
     pub(super) fn answer_checks(&mut self, cx: &mut Context<'_>, newest_first: bool) {
         let (next, check) = if newest_first {
             (self.waiting.back(), self.checks.back())

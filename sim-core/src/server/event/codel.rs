@@ -1,4 +1,4 @@
-//! What a server rejects after it was let in: by controlled delay ([`CoDel`]), or after too long a wait.
+//! Load shedding from the queue: controlled delay ([`CoDel`]) and queue timeouts.
 
 use super::server::Server;
 use super::{Context, Job};
@@ -6,36 +6,39 @@ use crate::base::time::Nanos;
 use crate::config::CoDel;
 use crate::messages::Status;
 
+/// The state of the CoDel algorithm, as Facebook's `folly::Codel` implements it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Waits {
-    /// The shortest wait of the present interval; `None` before the first.
-    least_ns: Option<Nanos>,
-    /// The interval ends with the first request after this moment.
+    /// The shortest queue wait in the current interval, or `None` before the first.
+    min_wait_ns: Option<Nanos>,
+    /// The interval ends with the first attempt after this time.
     end_ns: Nanos,
+    /// Whether the shortest wait in the previous interval exceeded the target.
     is_overloaded: bool,
 }
 
 impl Waits {
-    /// Whether to reject a request that could start now and has waited for `wait_ns`. The first of an interval never is.
+    /// Records the wait of an attempt that could start now, and returns whether to shed it. The
+    /// first attempt of an interval is never shed.
     pub fn sheds(&mut self, codel: CoDel, at_ns: Nanos, wait_ns: Nanos) -> bool {
-        if let Some(least_ns) = self.least_ns
+        if let Some(min_wait_ns) = self.min_wait_ns
             && at_ns > self.end_ns
         {
             self.end_ns = at_ns + codel.interval_ns;
-            self.is_overloaded = least_ns > codel.target_ns;
-            self.least_ns = None;
+            self.is_overloaded = min_wait_ns > codel.target_ns;
+            self.min_wait_ns = None;
         }
-        let is_first = self.least_ns.is_none();
-        self.least_ns = Some(
-            self.least_ns
-                .map_or(wait_ns, |least_ns| least_ns.min(wait_ns)),
+        let is_first = self.min_wait_ns.is_none();
+        self.min_wait_ns = Some(
+            self.min_wait_ns
+                .map_or(wait_ns, |min_wait_ns| min_wait_ns.min(wait_ns)),
         );
         !is_first && self.is_overloaded && wait_ns > 2 * codel.target_ns
     }
 }
 
 impl Server {
-    /// CoDel: whether a request that could start now is rejected instead.
+    /// Sheds an attempt that could start now if CoDel says so. Returns whether it was shed.
     pub(super) fn sheds(&mut self, cx: &mut Context<'_>, job: &Job) -> bool {
         let Some(codel) = cx.shedding().codel else {
             return false;
@@ -48,11 +51,12 @@ impl Server {
         sheds
     }
 
+    /// Sheds an attempt at its queue timeout, if it is still queued.
     pub(super) fn expire(&mut self, cx: &mut Context<'_>, admission: u32) {
-        let found = self
+        let position = self
             .waiting
             .binary_search_by_key(&admission, |job| job.admission);
-        let Some(job) = found.ok().and_then(|at| self.waiting.remove(at)) else {
+        let Some(job) = position.ok().and_then(|at| self.waiting.remove(at)) else {
             return;
         };
         self.result.shed += 1;
@@ -66,7 +70,8 @@ mod tests {
     use super::*;
     use crate::base::rng::{Purpose, RngExt, stream};
 
-    /// Random waits, short and long in turn, compared with a transcription of `folly::Codel::overloaded`.
+    /// Compares alternating short and long waits with a transcription of
+    /// `folly::Codel::overloaded`.
     #[test]
     fn the_rule_is_that_of_folly() {
         let mut shed = 0;
@@ -80,13 +85,13 @@ mod tests {
             let mut waits = Waits::default();
             let (mut min_delay_ns, mut interval_time_ns) = (0, 0);
             let (mut reset_delay, mut overloaded) = (true, false);
-            let (mut now_ns, mut most_ns) = (0, 1);
+            let (mut now_ns, mut max_wait_ns) = (0, 1);
             for step in 0..500 {
                 now_ns += rng.random_range(0..5);
                 if rng.random_bool(0.05) {
-                    most_ns = rng.random_range(1..40);
+                    max_wait_ns = rng.random_range(1..40);
                 }
-                let wait_ns = rng.random_range(most_ns / 2..=most_ns);
+                let wait_ns = rng.random_range(max_wait_ns / 2..=max_wait_ns);
                 if now_ns > interval_time_ns && !reset_delay {
                     reset_delay = true;
                     interval_time_ns = now_ns + codel.interval_ns;

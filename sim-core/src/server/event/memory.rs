@@ -1,4 +1,4 @@
-//! What a server remembers of earlier requests ([`crate::config::MemoryConfig`]).
+//! A server's cache: the cost of misses, and updates when a request completes.
 
 use super::{Context, Job, Server};
 use crate::base::rng::mix;
@@ -6,19 +6,19 @@ use crate::base::time::{Nanos, rounded};
 use crate::messages::load_signal::NoteKind;
 
 impl Server {
-    /// How long it takes to fetch what a request needs and the server does not remember.
+    /// Returns the extra service time for the part of a request's data that is not cached.
     pub(super) fn fetch_ns(&mut self, cx: &Context<'_>, job: &Job) -> Nanos {
         let (Some(memory), parts) = (cx.memory(), &cx.setup.parts) else {
             return 0;
         };
         let demand = job.dispatch.demand;
         let needed = parts.size(demand);
-        let found = self.memory.found(&memory.limits, parts, demand, cx.at_ns);
+        let cached = self.memory.found(&memory.limits, parts, demand, cx.at_ns);
         if cx.setup.window().contains(&cx.at_ns) {
             self.result.needed += needed;
-            self.result.found += found;
+            self.result.found += cached;
         }
-        let missing = (needed - found) as f64 / needed as f64;
+        let missing = (needed - cached) as f64 / needed as f64;
         let fetched = missing
             * memory
                 .miss
@@ -27,6 +27,7 @@ impl Server {
         rounded(fetched).unwrap_or(fetched as Nanos)
     }
 
+    /// Caches the data of a completed request, and tells the nodes if their policy tracks caches.
     pub(super) fn remember(&mut self, cx: &mut Context<'_>, job: &Job) {
         if let Some(memory) = cx.memory() {
             self.memory.keep(

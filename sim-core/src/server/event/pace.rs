@@ -1,12 +1,13 @@
-//! Service at a speed that changes.
+//! Service at a varying speed: processor sharing, noisy neighbors and pauses.
 //!
-//! At any moment all requests in service have the same speed. So one work clock runs at that speed, and each request is
-//! done at a fixed reading of the clock. A change of speed changes no reading: O(log n) per event (the virtual time of
-//! Demers, Keshav and Shenker, 1989).
+//! At any moment, all attempts in service progress at the same speed. A single work clock runs at
+//! that speed, and each attempt finishes at a fixed reading of the clock. A change of speed changes
+//! no reading, so each event takes O(log n) time. This is the virtual time of Demers, Keshav and
+//! Shenker (1989).
 //!
-//! Readings are integers ([`FULL_SPEED`] is one nanosecond of work), so results do not depend on how often the clock is
-//! advanced. A request finishes at the first whole nanosecond at which its work is done; requests that finish at the same
-//! moment do so in the order of their readings, then of admission.
+//! Readings are integers, and [`FULL_SPEED`] is one nanosecond of work. Results therefore do not
+//! depend on how often the clock is advanced. An attempt finishes at the first whole nanosecond at
+//! which its work is done. Simultaneous finishes are ordered by reading, then by admission.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -20,35 +21,38 @@ use crate::config::setup::conduct::{ConductSetup, FULL_SPEED};
 use crate::model::distribution::ServiceSampler;
 use crate::server::overlap_ns;
 
+/// The virtual clock of one server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WorkClock {
-    /// Noisy neighbour, and pauses.
+    /// The noisy neighbor and the pauses, in this order.
     disturbances: [Option<Disturbance>; 2],
-    /// Time inside the measurement window that each of them took.
+    /// For each disturbance, how long it was active within the measurement window.
     pub taken_ns: [Nanos; 2],
-    /// Everything up to this moment has been counted.
+    /// The time up to which the clock has been advanced.
     at_ns: Nanos,
-    /// The reading: work of a request that has always been in service.
+    /// The clock's reading: the work done for an attempt that has been in service all along.
     work: u128,
-    /// Busy time inside the measurement window of such a request, in units of `1 / FULL_SPEED` ns.
+    /// The busy time within the measurement window of an attempt that has been in service all
+    /// along, in units of `1 / FULL_SPEED` ns.
     given: u128,
     /// Work per nanosecond.
     speed: u64,
-    /// Part of a slot that each request has.
+    /// The fraction of a slot that each attempt gets, scaled by [`FULL_SPEED`].
     share: u64,
     load: Load,
-    /// Busy time of all slots inside the measurement window.
+    /// Busy time of all slots within the measurement window.
     pub busy_ns: u128,
-    /// The same since the run began.
+    /// Busy time of all slots since the start of the run.
     pub worked_ns: Nanos,
-    /// Readings at which requests are done, with their admission numbers.
+    /// The `(reading at which it finishes, admission number)` of each attempt in service.
     pub finishing: BinaryHeap<Reverse<(u128, u32)>>,
-    /// When the server checks its requests next.
-    filed_ns: Option<Nanos>,
-    /// Number of the newest check: earlier ones are void.
-    looks: u32,
+    /// When the next poll is scheduled.
+    next_poll_ns: Option<Nanos>,
+    /// Sequence number of the latest poll. Earlier polls are ignored.
+    latest_poll: u32,
 }
 
+/// The counts that determine a server's speed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
     pub slots: u32,
@@ -56,7 +60,7 @@ pub(super) struct Load {
     pub in_server: u32,
 }
 
-/// Alternates between off and on, whatever the server does.
+/// Something that slows the server, and turns on and off independently of its load.
 #[derive(Clone, Debug)]
 struct Disturbance {
     is_on: bool,
@@ -65,7 +69,7 @@ struct Disturbance {
 }
 
 impl Disturbance {
-    /// Draws how long the present state lasts.
+    /// Draws the duration of the current state from `lengths`, which is `[off, on]`.
     fn extend(&mut self, lengths: &[ServiceSampler; 2]) {
         let length = lengths[usize::from(self.is_on)].sample_ns(self.stream.next_u64());
         let length_ns = rounded(length).unwrap_or(length as u64).max(1);
@@ -73,26 +77,26 @@ impl Disturbance {
     }
 }
 
-/// Lengths of both states of each disturbance.
-fn lengths(conduct: &ConductSetup) -> [Option<&[ServiceSampler; 2]>; 2] {
+/// Returns the `[off, on]` duration samplers of each disturbance that the server has.
+fn lengths(behavior: &ConductSetup) -> [Option<&[ServiceSampler; 2]>; 2] {
     [
-        conduct.antagonist.as_ref().map(|(lengths, _)| lengths),
-        conduct.pauses.as_ref(),
+        behavior.antagonist.as_ref().map(|(lengths, _)| lengths),
+        behavior.pauses.as_ref(),
     ]
 }
 
 impl WorkClock {
-    pub(super) fn new(setup: &Setup, conduct: &ConductSetup, id: ServerId) -> Self {
+    pub(super) fn new(setup: &Setup, behavior: &ConductSetup, id: ServerId) -> Self {
         // No run starts with a pause.
         let starts = [
-            (Purpose::Antagonist, conduct.antagonist_share),
+            (Purpose::Antagonist, behavior.antagonist_share),
             (Purpose::Pauses, 0.0),
         ];
         let disturbances = std::array::from_fn(|i| {
-            let (purpose, share_on) = starts[i];
+            let (purpose, probability_on) = starts[i];
             let mut stream = setup.server_stream(purpose, id);
-            lengths(conduct)[i].map(|lengths| {
-                let is_on = unit(stream.next_u64()) < share_on;
+            lengths(behavior)[i].map(|lengths| {
+                let is_on = unit(stream.next_u64()) < probability_on;
                 let mut disturbance = Disturbance {
                     is_on,
                     end_ns: 0,
@@ -107,27 +111,29 @@ impl WorkClock {
             share: FULL_SPEED,
             ..Self::default()
         };
-        clock.set_speed(conduct);
+        clock.set_speed(behavior);
         clock
     }
 
-    fn are_on(&self) -> [bool; 2] {
-        self.disturbances
-            .each_ref()
-            .map(|one| one.as_ref().is_some_and(|one| one.is_on))
+    fn active_disturbances(&self) -> [bool; 2] {
+        self.disturbances.each_ref().map(|disturbance| {
+            disturbance
+                .as_ref()
+                .is_some_and(|disturbance| disturbance.is_on)
+        })
     }
 
-    /// When a disturbance begins or ends next; [`Nanos::MAX`]: never.
+    /// Returns when a disturbance next turns on or off, or [`Nanos::MAX`] if there is none.
     fn next_change_ns(&self) -> Nanos {
         self.disturbances
             .iter()
             .flatten()
-            .map(|one| one.end_ns)
+            .map(|disturbance| disturbance.end_ns)
             .min()
             .unwrap_or(Nanos::MAX)
     }
 
-    /// When the present pause ends; 0: there is none.
+    /// Returns when the current pause ends, or 0 if the server is not paused.
     pub(super) fn resumes_ns(&self) -> Nanos {
         let [_, pause] = &self.disturbances;
         pause
@@ -136,27 +142,29 @@ impl WorkClock {
             .map_or(0, |pause| pause.end_ns)
     }
 
-    pub(super) fn advance(&mut self, setup: &Setup, conduct: &ConductSetup, at_ns: Nanos) {
+    /// Advances the clock to `at_ns`, through all changes of the disturbances.
+    pub(super) fn advance(&mut self, setup: &Setup, behavior: &ConductSetup, at_ns: Nanos) {
         while self.next_change_ns() <= at_ns {
             let change_ns = self.next_change_ns();
             self.count_to(setup, change_ns);
-            for (one, lengths) in self.disturbances.iter_mut().zip(lengths(conduct)) {
-                if let (Some(one), Some(lengths)) = (one, lengths)
-                    && one.end_ns == change_ns
+            for (disturbance, lengths) in self.disturbances.iter_mut().zip(lengths(behavior)) {
+                if let (Some(disturbance), Some(lengths)) = (disturbance, lengths)
+                    && disturbance.end_ns == change_ns
                 {
-                    one.is_on = !one.is_on;
-                    one.extend(lengths);
+                    disturbance.is_on = !disturbance.is_on;
+                    disturbance.extend(lengths);
                 }
             }
-            self.set_speed(conduct);
+            self.set_speed(behavior);
         }
         self.count_to(setup, at_ns);
     }
 
+    /// Advances the clock to `at_ns` at the current speed.
     fn count_to(&mut self, setup: &Setup, at_ns: Nanos) {
         let inside_ns = overlap_ns(setup, self.at_ns, at_ns);
-        let are_on = self.are_on();
-        for (taken_ns, is_on) in self.taken_ns.iter_mut().zip(are_on) {
+        let active_disturbances = self.active_disturbances();
+        for (taken_ns, is_on) in self.taken_ns.iter_mut().zip(active_disturbances) {
             *taken_ns += inside_ns * Nanos::from(is_on);
         }
         self.work += u128::from(self.speed) * u128::from(at_ns - self.at_ns);
@@ -167,22 +175,22 @@ impl WorkClock {
         self.at_ns = at_ns;
     }
 
-    fn set_speed(&mut self, conduct: &ConductSetup) {
+    fn set_speed(&mut self, behavior: &ConductSetup) {
         let Load {
             slots,
             active,
             in_server,
         } = self.load;
-        let left = match (self.are_on(), &conduct.antagonist) {
+        let available_speed = match (self.active_disturbances(), &behavior.antagonist) {
             ([_, true], _) => 0,
             ([true, _], Some((_, speed))) => *speed,
             _ => FULL_SPEED,
         };
-        self.speed = conduct.speed(left, slots, active, in_server);
-        self.share = conduct.share(FULL_SPEED, slots, active);
+        self.speed = behavior.speed(available_speed, slots, active, in_server);
+        self.share = behavior.share(FULL_SPEED, slots, active);
     }
 
-    /// Starts the service of a request that takes `service_ns` at full speed.
+    /// Starts serving an attempt that takes `service_ns` at full speed.
     pub(super) fn begin(&mut self, admission: u32, service_ns: Nanos) {
         let reading = self.work + u128::from(service_ns) * u128::from(FULL_SPEED);
         self.finishing.push(Reverse((reading, admission)));
@@ -193,12 +201,13 @@ impl WorkClock {
             .retain(|&Reverse((_, other))| other != admission);
     }
 
-    /// Busy time inside the measurement window of a request that has always been in service.
+    /// Returns the busy time within the measurement window of an attempt that has been in service
+    /// all along. The difference of two values is the busy time of a real attempt.
     pub(super) const fn given_ns(&self) -> Nanos {
         (self.given / FULL_SPEED as u128) as Nanos
     }
 
-    /// Takes a request that is done by now; returns its admission number.
+    /// Removes an attempt whose work is done, and returns its admission number.
     pub(super) fn take_finished(&mut self) -> Option<u32> {
         let &Reverse((reading, admission)) = self.finishing.peek()?;
         (reading <= self.work).then(|| {
@@ -207,38 +216,40 @@ impl WorkClock {
         })
     }
 
-    /// Time and number of the next check, given the present `load`; `None` if there is none, or if it has been filed.
+    /// Adapts the speed to `load`, and returns the `(time, sequence number)` of a poll to schedule.
+    ///
+    /// Returns `None` if no poll is needed, or if one is already scheduled for that time.
     pub(super) fn next_check(
         &mut self,
         setup: &Setup,
-        conduct: &ConductSetup,
+        behavior: &ConductSetup,
         load: Load,
     ) -> Option<(Nanos, u32)> {
         if self.load != load {
             self.load = load;
-            self.set_speed(conduct);
+            self.set_speed(behavior);
         }
         let next_ns = self.finishing.peek().map(|Reverse((reading, _))| {
-            let left = reading.saturating_sub(self.work);
+            let remaining_work = reading.saturating_sub(self.work);
             let in_ns = if self.speed == 0 {
                 u128::MAX
             } else {
-                left.div_ceil(self.speed.into())
+                remaining_work.div_ceil(self.speed.into())
             };
             let in_ns = Nanos::try_from(in_ns).unwrap_or(Nanos::MAX);
             self.at_ns.saturating_add(in_ns).min(self.next_change_ns())
         });
-        if next_ns == self.filed_ns {
+        if next_ns == self.next_poll_ns {
             return None;
         }
-        self.filed_ns = next_ns;
-        self.looks = self.looks.wrapping_add(1);
+        self.next_poll_ns = next_ns;
+        self.latest_poll = self.latest_poll.wrapping_add(1);
         let at_ns = next_ns.filter(|&at_ns| at_ns < setup.over_ns())?;
-        Some((at_ns, self.looks))
+        Some((at_ns, self.latest_poll))
     }
 
-    /// Whether this is the newest check; then it is no longer filed.
+    /// Returns whether the poll with this number is still valid, and marks it as handled.
     pub(super) fn is_due(&mut self, number: u32) -> bool {
-        self.looks == number && self.filed_ns.take().is_some()
+        self.latest_poll == number && self.next_poll_ns.take().is_some()
     }
 }

@@ -1,4 +1,6 @@
-//! Load signals: what a server sends besides heartbeats and responses, for policies that need it.
+//! Load signals: messages besides heartbeats and responses that some policies need.
+//!
+//! They include probe responses, per-response load feedback, idle notifications and cache events.
 
 use super::{Context, Job, Server};
 use crate::base::ids::ServerId;
@@ -9,19 +11,20 @@ use crate::messages::load_signal::{Counters, Listeners, NoteKind, Notice, Signal
 use crate::messages::{Dispatch, Stage};
 use crate::server::samples::LatencySamples;
 
+/// A server's state for sending load signals.
 #[derive(Clone, Debug)]
 pub(super) struct Signals {
     server: u32,
-    /// Delays.
+    /// Random stream for network delays.
     network: Stream,
-    /// To which nodes.
+    /// Random stream for choosing recipients.
     choice: Stream,
-    /// Number of signals (modulo 2^32).
-    written: u32,
-    /// The node that knows that the server is idle.
-    told: Option<u32>,
+    /// Number of signals sent, modulo 2^32.
+    next_sequence: u32,
+    /// The node that was told that the server is idle, until it is busy again.
+    idle_notified: Option<u32>,
     samples: LatencySamples,
-    /// Busy time of all slots up to a moment, that moment, and the slots in use since.
+    /// `(total busy time of all slots, time of that total, slots in use since then)`.
     busy: (Nanos, Nanos, u32),
 }
 
@@ -31,16 +34,16 @@ impl Signals {
             server: id.0,
             network: setup.server_stream(Purpose::NoteNetwork, id),
             choice: setup.server_stream(Purpose::NoteChoice, id),
-            written: 0,
-            told: None,
+            next_sequence: 0,
+            idle_notified: None,
             samples: LatencySamples::default(),
             busy: (0, 0, 0),
         }
     }
 
-    /// After a crash.
+    /// Discards what the server process knew before a crash.
     pub(super) fn forget(&mut self) {
-        self.told = None;
+        self.idle_notified = None;
         self.samples = LatencySamples::default();
     }
 
@@ -49,9 +52,14 @@ impl Signals {
         sum_ns + (at_ns - since_ns) * Nanos::from(slots)
     }
 
-    fn write(&mut self, node: u32, kind: NoteKind, (active, waiting): (u32, u32)) -> SignalMessage {
-        let (server, number, load) = (self.server, self.written, active + waiting);
-        self.written = number.wrapping_add(1);
+    fn new_message(
+        &mut self,
+        node: u32,
+        kind: NoteKind,
+        (active, waiting): (u32, u32),
+    ) -> SignalMessage {
+        let (server, number, load) = (self.server, self.next_sequence, active + waiting);
+        self.next_sequence = number.wrapping_add(1);
         SignalMessage {
             node,
             server,
@@ -63,16 +71,18 @@ impl Signals {
         }
     }
 
-    /// Sends a signal that does not come with a response or heartbeat.
-    fn send(&mut self, cx: &mut Context<'_>, note: SignalMessage) {
+    /// Sends a signal as a message of its own, not attached to a response or a heartbeat.
+    fn send(&mut self, cx: &mut Context<'_>, signal: SignalMessage) {
         let delay_ns = cx
             .setup
-            .to_node_ns(note.server, note.node, &mut self.network);
-        cx.out.push_note(&cx.setup.ticks, cx.at_ns + delay_ns, note);
+            .to_node_ns(signal.server, signal.node, &mut self.network);
+        cx.out
+            .push_note(&cx.setup.ticks, cx.at_ns + delay_ns, signal);
     }
 }
 
 impl Server {
+    /// Responds to a probe with the current load and a latency estimate, if the server is up.
     pub(super) fn answer_probe(&mut self, cx: &mut Context<'_>, dispatch: &Dispatch) {
         let (load, in_server, is_up) = (self.load(), self.in_server(), self.is_up());
         let Some(signals) = self.signals.as_mut().filter(|_| is_up) else {
@@ -80,17 +90,18 @@ impl Server {
         };
         let decay_ns = cx.setup.heartbeat.latency_decay_ns;
         let latency_ns = signals.samples.estimate_ns(cx.at_ns, in_server, decay_ns);
-        let note = signals.write(dispatch.node, NoteKind::Probe, load);
+        let signal = signals.new_message(dispatch.node, NoteKind::Probe, load);
         signals.send(
             cx,
             SignalMessage {
                 attempt: dispatch.attempt,
                 latency_ns,
-                ..note
+                ..signal
             },
         );
     }
 
+    /// Records a completed attempt for probes, and attaches load feedback to its response.
     pub(super) fn tell_of_completion(&mut self, cx: &mut Context<'_>, job: &Job) {
         let (load, counters) = (self.load(), self.counters(cx));
         let Some(signals) = &mut self.signals else {
@@ -103,44 +114,45 @@ impl Server {
                 .add(at_ns, job.met, (at_ns - job.arrived_ns) as f32);
         }
         if setup.needs.feedback {
-            let note = signals.write(job.dispatch.node, NoteKind::AttemptResult, load);
+            let signal = signals.new_message(job.dispatch.node, NoteKind::AttemptResult, load);
             let latency_ns = (at_ns - job.started_ns) as f32;
-            let note = SignalMessage {
+            let signal = SignalMessage {
                 attempt: job.dispatch.attempt,
                 latency_ns,
                 counters,
-                ..note
+                ..signal
             };
             cx.out
-                .push_note(&setup.ticks, at_ns + job.answer_delay_ns, note);
+                .push_note(&setup.ticks, at_ns + job.answer_delay_ns, signal);
         }
         self.settle(cx, None);
     }
 
-    /// `memory`: see [`SignalMessage::memory`].
+    /// Sends one signal to `node`. `memory` becomes [`SignalMessage::memory`].
     pub(super) fn tell(&mut self, cx: &mut Context<'_>, node: u32, kind: NoteKind, memory: u64) {
         let load = self.load();
         let Some(signals) = &mut self.signals else {
             return;
         };
-        let note = signals.write(node, kind, load);
-        signals.send(cx, SignalMessage { memory, ..note });
+        let signal = signals.new_message(node, kind, load);
+        signals.send(cx, SignalMessage { memory, ..signal });
     }
 
-    /// Tells all load balancers about the memory, if the policy asks for it.
+    /// Sends a cache event to all nodes, if the policy subscribes to them.
     pub(super) fn tell_all(&mut self, cx: &mut Context<'_>, kind: NoteKind, memory: u64) {
         if cx.setup.needs.memory == Some(Listeners::All) {
             (0..cx.setup.nodes).for_each(|node| self.tell(cx, node, kind, memory));
         }
     }
 
+    /// Sends detailed load figures to `node`, attached to a heartbeat that arrives at `arrival_ns`.
     pub fn tell_with_heartbeat(&mut self, cx: &mut Context<'_>, node: u32, arrival_ns: Nanos) {
         let (load, counters) = (self.load(), self.counters(cx));
         let memory_used = self.memory_used(cx);
         let Some(signals) = &mut self.signals else {
             return;
         };
-        let report = signals.write(node, NoteKind::Report, load);
+        let report = signals.new_message(node, NoteKind::Report, load);
         let report = SignalMessage {
             memory_used,
             counters,
@@ -149,7 +161,7 @@ impl Server {
         cx.out.push_note(&cx.setup.ticks, arrival_ns, report);
     }
 
-    /// All 0 unless the policy needs them.
+    /// Returns the server's cumulative counters, or zeros if the policy does not use them.
     fn counters(&self, cx: &Context<'_>) -> Counters {
         let Some(signals) = self.signals.as_ref().filter(|_| cx.setup.needs.counters) else {
             return Counters::default();
@@ -163,31 +175,34 @@ impl Server {
         }
     }
 
-    /// After every change: tells one node that the server has become idle, and the same node when it no longer is, unless
-    /// the new request came `from` there.
+    /// Reacts to a change of the server's state. Call it after every change.
+    ///
+    /// It reschedules the next poll, reports cache evictions, and sends idle notifications. One
+    /// random node learns that the server became idle. The same node learns when it is busy again,
+    /// unless the new attempt came `from` that node.
     #[inline]
     pub fn settle(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
         if self.pace.is_some() || self.writing.is_some() || self.signals.is_some() {
-            self.settle_closely(cx, from);
+            self.after_change_slow(cx, from);
         }
     }
 
-    fn settle_closely(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
+    fn after_change_slow(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
         self.look_ahead(cx);
         if self
             .memory
             .forgotten
             .as_ref()
-            .is_some_and(|names| !names.is_empty())
+            .is_some_and(|keys| !keys.is_empty())
             && self.is_up()
         {
-            let names = self
+            let keys = self
                 .memory
                 .forgotten
                 .replace(Vec::new())
                 .into_iter()
                 .flatten();
-            names.for_each(|name| self.tell_all(cx, NoteKind::Forgets, name));
+            keys.for_each(|key| self.tell_all(cx, NoteKind::Forgets, key));
         }
         let load = self.load();
         let is_idle = load == (0, 0) && self.is_up() && self.stage == Stage::Serving;
@@ -200,18 +215,18 @@ impl Server {
         if cx.setup.needs.notes != Some(Notice::Idle) {
             return;
         }
-        match signals.told {
+        match signals.idle_notified {
             None if is_idle => {
                 let node = below(&mut signals.choice, cx.setup.nodes);
-                signals.told = Some(node);
-                let note = signals.write(node, NoteKind::Idle, load);
-                signals.send(cx, note);
+                signals.idle_notified = Some(node);
+                let signal = signals.new_message(node, NoteKind::Idle, load);
+                signals.send(cx, signal);
             }
             Some(node) if !is_idle => {
-                signals.told = None;
+                signals.idle_notified = None;
                 if from != Some(node) {
-                    let note = signals.write(node, NoteKind::Busy, load);
-                    signals.send(cx, note);
+                    let signal = signals.new_message(node, NoteKind::Busy, load);
+                    signals.send(cx, signal);
                 }
             }
             _ => {}

@@ -1,14 +1,19 @@
-//! Service of a language model ([`crate::config::TokensConfig`]), as vLLM has it.
+//! LLM serving with continuous batching, modeled on vLLM.
 //!
-//! 1. Requests wait by priority, then first in, first out. The first one enters when no prompt is being read, fewer than `capacity` are in
-//!    service, and it fits into memory beside what these need. An empty server takes any.
-//! 2. Its prompt is read, as far as it is not remembered. Meanwhile others get a token only after each `chunk`.
-//! 3. Then each request in service gets a token in every step. A clock counts these tokens, so two events a request are enough.
-//! 4. Tokens that are written take memory. When it is full, what nobody needs is forgotten. If nothing is left, the newest
-//!    request of the last priority goes back to the head of its queue; later its prompt is read again, and what it has written.
-//! 5. What is forgotten may still be in main memory: it is loaded instead of being read.
+//! 1. Requests queue by priority, then in arrival order. The first one joins the batch when no
+//!    prefill is running, the batch is below its concurrency limit, and the request fits in the
+//!    KV cache. An empty server admits any request.
+//! 2. Prefill processes the part of the prompt that is not cached. Meanwhile, the other requests
+//!    get one token after each `chunk` of prompt tokens.
+//! 3. Decode gives every request in the batch one token per step. A shared clock counts these
+//!    tokens, so each request needs only two events.
+//! 4. Generated tokens use KV cache. When it is full, unused prefixes are evicted. If that is not
+//!    enough, the newest request of the lowest priority is preempted to the head of its queue. Its
+//!    prompt and its generated tokens are prefilled again later.
+//! 5. An evicted prefix may still be in CPU memory. It is then loaded instead of recomputed.
 //!
-//! With `prefill_servers`, these end a request after 2, and the others leave 2 out.
+//! With disaggregated serving (`prefill_servers`), prefill servers end a request after step 2, and
+//! decode servers skip that step.
 
 use std::collections::BTreeMap;
 
@@ -19,80 +24,86 @@ use crate::config::setup::conduct::{MemorySetup, TokensSetup};
 use crate::messages::load_signal::NoteKind;
 use crate::model::memory::{Memory, MemoryLimits};
 
-/// Rounding of the clock [tokens].
-const NEARLY: f64 = 1e-6;
+/// Tolerance, in tokens, for floating-point rounding of the token clock.
+const TOKEN_TOLERANCE: f64 = 1e-6;
 
+/// The running batch of an LLM server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writing {
-    /// What a request has got that has been in service all the time [tokens].
+    /// The number of tokens generated for a request that has been decoding all along.
     clock: f64,
     at_ns: Nanos,
-    /// Factor of all times, by a fault.
-    slowness: f64,
-    /// The request whose prompt is being read, and until when [ns].
-    reading: Option<(Answer, Nanos)>,
-    /// Prompt tokens that have been read since the last step.
-    read: f64,
-    /// The newest last.
-    answers: Vec<Answer>,
-    /// Of requests that have gone back to the queue, by admission.
-    interrupted: BTreeMap<u32, Answer>,
-    /// What is in main memory.
+    /// Factor by which a fault stretches all times.
+    slowdown: f64,
+    /// The request in prefill, and when its prefill ends.
+    prefilling: Option<(Sequence, Nanos)>,
+    /// Prompt tokens processed since the last decode step.
+    prefilled_since_step: f64,
+    /// The requests in decode, oldest first.
+    decoding: Vec<Sequence>,
+    /// Preempted requests, by admission number.
+    preempted: BTreeMap<u32, Sequence>,
+    /// The prefix cache in CPU memory.
     pub(super) offloaded: Memory,
-    /// Number of the event that is filed.
-    event: u32,
-    /// Time, weighted by the share of the memory that requests in service needed [ns].
+    /// Sequence number of the latest poll. Earlier polls are ignored.
+    latest_poll: u32,
+    /// Elapsed time, weighted by the fraction of the KV cache that the batch used.
     pub(super) memory_ns: f64,
 }
 
+/// One request in the batch. All sizes are in tokens.
 #[derive(Clone, Copy, Debug, Default)]
-struct Answer {
+struct Sequence {
     admission: u32,
     demand: u64,
-    /// Prompt tokens of its own.
-    own: f64,
-    /// In memory on average: prompt and half of the output [tokens].
+    /// Prompt tokens that it shares with no other request.
+    private_tokens: f64,
+    /// Its mean context length: the prompt and half of the output.
     context: f64,
+    /// Length of the complete output.
     output: f64,
-    written: f64,
-    /// Reading of the clock when it had none.
+    /// Tokens generated before it was last preempted.
+    generated: f64,
+    /// The clock reading that corresponds to zero generated tokens.
     start: f64,
-    /// When it got its first token [ns]; 0 before.
-    first_ns: Nanos,
+    /// When its first token was generated, or 0 before that.
+    first_token_ns: Nanos,
 }
 
 impl Writing {
     pub(super) fn new() -> Box<Self> {
         Box::new(Self {
-            slowness: 1.0,
+            slowdown: 1.0,
             ..Self::default()
         })
     }
 
-    /// Its server has started anew.
+    /// Empties the batch after a crash.
     pub(super) fn reset(&mut self) {
         let Self {
             at_ns,
-            slowness,
-            event,
+            slowdown,
+            latest_poll,
             memory_ns,
             ..
         } = *self;
         *self = Self {
             at_ns,
-            slowness,
-            event,
+            slowdown,
+            latest_poll,
             memory_ns,
             ..Self::default()
         };
     }
 
-    /// From one token of a request to the next.
+    /// Returns the duration of one decode step for the current batch.
     pub(super) fn step_ns(&self, tokens: &TokensSetup) -> f64 {
-        let context: f64 = self.answers.iter().map(|answer| answer.context).sum();
-        self.slowness * (tokens.step_ns + tokens.context_ns * context)
+        let context: f64 = self.decoding.iter().map(|sequence| sequence.context).sum();
+        self.slowdown * (tokens.step_ns + tokens.context_ns * context)
     }
 
+    /// Advances the batch to `at_ns`. `held` is the number of shared prefix tokens that it keeps in
+    /// the cache.
     pub(super) fn advance(
         &mut self,
         tokens: &TokensSetup,
@@ -100,84 +111,88 @@ impl Writing {
         held: u64,
         at_ns: Nanos,
     ) {
-        let (passed_ns, before) = ((at_ns - self.at_ns) as f64, self.own());
-        if self.reading.is_none() && !self.answers.is_empty() {
+        let (passed_ns, before) = ((at_ns - self.at_ns) as f64, self.private_tokens());
+        if self.prefilling.is_none() && !self.decoding.is_empty() {
             self.clock += passed_ns / self.step_ns(tokens);
         }
-        if self.reading.is_none() && passed_ns > 0.0 {
-            self.read = 0.0;
+        if self.prefilling.is_none() && passed_ns > 0.0 {
+            self.prefilled_since_step = 0.0;
         }
-        let used = held as f64 + f64::midpoint(before, self.own());
+        let used = held as f64 + f64::midpoint(before, self.private_tokens());
         self.memory_ns += passed_ns * used / memory.limits.size as f64;
         self.at_ns = at_ns;
     }
 
-    /// How long it takes to read so many tokens, with the steps in between [ns].
-    fn begin_to_read(&mut self, tokens: &TokensSetup, missing: f64, loading_ns: f64) -> f64 {
-        let (read, chunk) = (
-            self.read + missing,
+    /// Starts a prefill of `missing` tokens. Returns its duration in nanoseconds, including
+    /// `loading_ns` and the interleaved decode steps.
+    fn start_prefill(&mut self, tokens: &TokensSetup, missing: f64, loading_ns: f64) -> f64 {
+        let (prefilled_since_step, chunk) = (
+            self.prefilled_since_step + missing,
             tokens.chunk.map_or(f64::INFINITY, f64::from),
         );
-        let steps = if self.answers.is_empty() {
+        let steps = if self.decoding.is_empty() {
             0.0
         } else {
-            (read / chunk).floor()
+            (prefilled_since_step / chunk).floor()
         };
-        (self.read, self.clock) = (read % chunk, self.clock + steps);
-        self.slowness * (missing * tokens.prefill_ns + loading_ns) + steps * self.step_ns(tokens)
+        (self.prefilled_since_step, self.clock) =
+            (prefilled_since_step % chunk, self.clock + steps);
+        self.slowdown * (missing * tokens.prefill_ns + loading_ns) + steps * self.step_ns(tokens)
     }
 
+    /// Applies or ends a slowdown fault, and rescales the running prefill.
     pub(super) fn slow(&mut self, slow: Option<Slowdown>) {
-        let slowness = if let Some(Slowdown::Factor(factor)) = slow {
+        let slowdown = if let Some(Slowdown::Factor(factor)) = slow {
             factor
         } else {
             1.0
         };
-        if let Some((_, end_ns)) = &mut self.reading {
-            let left_ns = end_ns.saturating_sub(self.at_ns) as f64 * slowness / self.slowness;
+        if let Some((_, end_ns)) = &mut self.prefilling {
+            let left_ns = end_ns.saturating_sub(self.at_ns) as f64 * slowdown / self.slowdown;
             *end_ns = self.at_ns.saturating_add(left_ns as Nanos);
         }
-        self.slowness = slowness;
+        self.slowdown = slowdown;
     }
 
-    /// Memory for what requests in service have of their own [tokens].
-    fn own(&self) -> f64 {
-        let reading = self
-            .reading
+    /// Returns the KV cache tokens of the batch that are not part of a shared prefix.
+    fn private_tokens(&self) -> f64 {
+        let prefilling = self
+            .prefilling
             .iter()
-            .map(|(answer, _)| answer.own + answer.written);
-        let answers = self
-            .answers
+            .map(|(sequence, _)| sequence.private_tokens + sequence.generated);
+        let decoding = self
+            .decoding
             .iter()
-            .map(|answer| answer.own + self.clock - answer.start);
-        reading.chain(answers).sum()
+            .map(|sequence| sequence.private_tokens + self.clock - sequence.start);
+        prefilling.chain(decoding).sum()
     }
 
-    /// When the next request has its answer, or memory is full [ns].
+    /// Returns when the prefill ends, a request completes, or the `free` cache tokens run out.
     fn next_ns(&self, tokens: &TokensSetup, free: f64) -> Option<Nanos> {
-        if let Some((_, end_ns)) = self.reading {
+        if let Some((_, end_ns)) = self.prefilling {
             return Some(end_ns);
         }
-        let left = self
-            .answers
+        let remaining = self
+            .decoding
             .iter()
-            .map(|answer| answer.start + answer.output - self.clock);
-        let room = (free / self.answers.len() as f64).max(1.0);
-        let next = left.reduce(f64::min)?.min(room).max(0.0);
+            .map(|sequence| sequence.start + sequence.output - self.clock);
+        let room = (free / self.decoding.len() as f64).max(1.0);
+        let next = remaining.reduce(f64::min)?.min(room).max(0.0);
         Some(self.at_ns + (next * self.step_ns(tokens)).ceil() as Nanos)
     }
 }
 
 impl Server {
     fn writing(&mut self) -> &mut Writing {
-        self.writing.as_mut().expect("it counts tokens")
+        self.writing.as_mut().expect("the server is an LLM server")
     }
 
-    const fn only_reads(&self, cx: &Context<'_>) -> bool {
+    const fn is_prefill_only(&self, cx: &Context<'_>) -> bool {
         self.id < cx.setup.prefill_servers
     }
 
-    /// Remembers a prompt, in main memory too. Returns how much of it was there [tokens].
+    /// Caches a prompt on the GPU and in CPU memory. Returns how many of its tokens were already in
+    /// CPU memory.
     fn store(&mut self, cx: &Context<'_>, tokens: &TokensSetup, demand: u64) -> f64 {
         let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
         cx.memory()
@@ -190,18 +205,22 @@ impl Server {
             keep_ns: None,
         };
         let offloaded = &mut self.writing().offloaded;
-        let found = offloaded.found(&limits, parts, demand, at_ns);
+        let cached = offloaded.found(&limits, parts, demand, at_ns);
         offloaded.keep(&limits, parts, demand, at_ns);
-        found as f64
+        cached as f64
     }
 
-    /// Memory that is left for tokens of single requests.
+    /// Returns the KV cache tokens that the batch does not need.
     fn free(&self, memory: &MemorySetup) -> f64 {
-        let own = self.writing.as_ref().map_or(0.0, |writing| writing.own());
-        memory.limits.size as f64 - self.memory.held as f64 - own
+        let private_tokens = self
+            .writing
+            .as_ref()
+            .map_or(0.0, |writing| writing.private_tokens());
+        memory.limits.size as f64 - self.memory.held as f64 - private_tokens
     }
 
-    /// Share of the memory that requests in service need.
+    /// Returns the fraction of the KV cache that the batch needs, or 0 if this is not an LLM
+    /// server.
     pub(super) fn memory_used(&self, cx: &Context<'_>) -> f32 {
         let memory = cx.memory().filter(|_| self.writing.is_some());
         memory.map_or(0.0, |memory| {
@@ -209,162 +228,184 @@ impl Server {
         })
     }
 
-    /// After every change: begins to read the next prompt, if it may, and files the next event.
+    /// Admits the next request if it fits, and schedules the next poll. Call it after every change
+    /// of state.
     pub(super) fn go_on_writing(&mut self, cx: &mut Context<'_>, tokens: &TokensSetup) {
         let Some(memory) = cx.memory() else { return };
-        if self.writing().reading.is_none()
+        if self.writing().prefilling.is_none()
             && let Some(&next) = self.waiting.front()
             && self.has_free_slot()
-            && let answer = self.answer(cx, &next)
-            && (self.writing().answers.is_empty()
-                || answer.own
-                    + answer.written
-                    + self.memory.unheld(&cx.setup.parts, answer.demand) as f64
+            && let sequence = self.sequence(cx, &next)
+            && (self.writing().decoding.is_empty()
+                || sequence.private_tokens
+                    + sequence.generated
+                    + self.memory.unheld(&cx.setup.parts, sequence.demand) as f64
                     <= self.free(memory))
             && let Some(job) = self.next_waiting(cx)
         {
-            self.read_prompt(cx, tokens, memory, job, answer);
+            self.admit_to_batch(cx, tokens, memory, job, sequence);
         }
         let free = self.free(memory);
         let writing = self.writing();
-        writing.event = writing.event.wrapping_add(1);
-        let (next_ns, event) = (writing.next_ns(tokens, free), writing.event);
+        writing.latest_poll = writing.latest_poll.wrapping_add(1);
+        let (next_ns, latest_poll) = (writing.next_ns(tokens, free), writing.latest_poll);
         if let Some(next_ns) = next_ns.filter(|&next_ns| next_ns < cx.setup.over_ns()) {
-            cx.file(next_ns.max(cx.at_ns), Step::Look, event);
+            cx.file(next_ns.max(cx.at_ns), Step::Look, latest_poll);
         }
     }
 
-    fn answer(&mut self, cx: &Context<'_>, job: &Job) -> Answer {
-        if let Some(answer) = self.writing().interrupted.get(&job.admission) {
-            return *answer;
+    /// Returns the batch entry for a queued request, with its progress if it was preempted.
+    fn sequence(&mut self, cx: &Context<'_>, job: &Job) -> Sequence {
+        if let Some(sequence) = self.writing().preempted.get(&job.admission) {
+            return *sequence;
         }
         let demand = job.dispatch.demand;
-        let [own, output] = cx.setup.parts.tokens_of(demand);
-        let output = if self.only_reads(cx) { 0.0 } else { output };
-        let context = own + cx.setup.parts.size(demand) as f64 + output / 2.0;
-        Answer {
+        let [private_tokens, output] = cx.setup.parts.tokens_of(demand);
+        let output = if self.is_prefill_only(cx) {
+            0.0
+        } else {
+            output
+        };
+        let context = private_tokens + cx.setup.parts.size(demand) as f64 + output / 2.0;
+        Sequence {
             admission: job.admission,
             demand,
-            own,
+            private_tokens,
             context,
             output,
-            ..Answer::default()
+            ..Sequence::default()
         }
     }
 
-    fn read_prompt(
+    /// Adds a request to the batch and starts its prefill.
+    fn admit_to_batch(
         &mut self,
         cx: &mut Context<'_>,
         tokens: &TokensSetup,
         memory: &MemorySetup,
         job: Job,
-        answer: Answer,
+        sequence: Sequence,
     ) {
         let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
-        let (limits, all) = (&memory.limits, parts.size(answer.demand) as f64);
-        let own = self.writing().own();
+        let (limits, prefix_tokens) = (&memory.limits, parts.size(sequence.demand) as f64);
+        let private_tokens = self.writing().private_tokens();
         self.memory
-            .shrink((limits.size as f64 - own).max(0.0) as u64);
-        let found = self.memory.found(limits, parts, answer.demand, at_ns) as f64;
-        let loaded = (self.store(cx, tokens, answer.demand) - found).max(0.0);
-        let is_new = answer.first_ns == 0;
-        let is_handed_over = is_new && cx.setup.prefill_servers > 0 && !self.only_reads(cx);
+            .shrink((limits.size as f64 - private_tokens).max(0.0) as u64);
+        let cached = self.memory.found(limits, parts, sequence.demand, at_ns) as f64;
+        let loaded = (self.store(cx, tokens, sequence.demand) - cached).max(0.0);
+        let is_new = sequence.first_token_ns == 0;
+        let is_handed_over = is_new && cx.setup.prefill_servers > 0 && !self.is_prefill_only(cx);
         if cx.setup.window().contains(&at_ns) && is_new && !is_handed_over {
-            self.result.needed += (all + answer.own) as u64;
-            self.result.found += (found + loaded) as u64;
+            self.result.needed += (prefix_tokens + sequence.private_tokens) as u64;
+            self.result.found += (cached + loaded) as u64;
         }
-        self.memory.hold(parts, answer.demand, true);
-        let missing = all - found - loaded + answer.own + answer.written;
+        self.memory.hold(parts, sequence.demand, true);
+        let missing =
+            prefix_tokens - cached - loaded + sequence.private_tokens + sequence.generated;
         let loading_ns = tokens
             .offload
             .map_or(0.0, |offload| loaded / offload.load_per_s * 1e9);
         let writing = self.writing();
-        writing.interrupted.remove(&answer.admission);
-        let reading_ns = if is_handed_over {
+        writing.preempted.remove(&sequence.admission);
+        let prefill_ns = if is_handed_over {
             0.0
         } else {
-            writing.begin_to_read(tokens, missing, loading_ns)
+            writing.start_prefill(tokens, missing, loading_ns)
         };
-        writing.reading = Some((answer, at_ns + reading_ns.ceil() as Nanos));
-        let own = writing.own();
+        writing.prefilling = Some((sequence, at_ns + prefill_ns.ceil() as Nanos));
+        let private_tokens = writing.private_tokens();
         self.memory
-            .shrink((limits.size as f64 - own).max(0.0) as u64);
+            .shrink((limits.size as f64 - private_tokens).max(0.0) as u64);
         self.enter(Job {
             started_ns: at_ns,
             ..job
         });
     }
 
-    /// A prompt has been read, an answer is complete, or memory is full.
-    pub(super) fn write(&mut self, cx: &mut Context<'_>, tokens: &TokensSetup, event: u32) {
+    /// Handles a poll: a prefill has ended, an output is complete, or the KV cache is full.
+    pub(super) fn write(&mut self, cx: &mut Context<'_>, tokens: &TokensSetup, latest_poll: u32) {
         let writing = self.writing();
-        if writing.event != event {
+        if writing.latest_poll != latest_poll {
             return;
         }
-        if let Some((mut answer, _)) = writing.reading.take_if(|(_, end_ns)| *end_ns <= cx.at_ns) {
-            answer.start = writing.clock - answer.written;
-            writing.answers.push(answer);
-            if answer.first_ns == 0 {
-                // The step that ends the prompt gives the first token.
-                let first_ns = cx.at_ns + writing.step_ns(tokens) as Nanos;
-                writing.answers.last_mut().expect("it is there").first_ns = first_ns;
+        if let Some((mut sequence, _)) = writing
+            .prefilling
+            .take_if(|(_, end_ns)| *end_ns <= cx.at_ns)
+        {
+            sequence.start = writing.clock - sequence.generated;
+            writing.decoding.push(sequence);
+            if sequence.first_token_ns == 0 {
+                // The step that ends the prefill produces the first token.
+                let first_token_ns = cx.at_ns + writing.step_ns(tokens) as Nanos;
+                writing
+                    .decoding
+                    .last_mut()
+                    .expect("just pushed")
+                    .first_token_ns = first_token_ns;
             }
-            self.tell_first_token(cx, &answer);
-            // vLLM publishes what it has stored at the end of a step (v1/core/sched/scheduler.py).
-            self.tell_all(cx, NoteKind::Remembers, answer.demand);
+            self.send_first_token(cx, &sequence);
+            // vLLM publishes its cache events at the end of a step (v1/core/sched/scheduler.py).
+            self.tell_all(cx, NoteKind::Remembers, sequence.demand);
         }
-        let is_done = |writing: &Writing, answer: &Answer| {
-            answer.start + answer.output <= writing.clock + NEARLY
+        let is_done = |writing: &Writing, sequence: &Sequence| {
+            sequence.start + sequence.output <= writing.clock + TOKEN_TOLERANCE
         };
         while let writing = self.writing()
-            && let Some(done) = writing.answers.iter().position(|one| is_done(writing, one))
+            && let Some(done) = writing
+                .decoding
+                .iter()
+                .position(|sequence| is_done(writing, sequence))
         {
-            let answer = writing.answers.remove(done);
-            self.memory.hold(&cx.setup.parts, answer.demand, false);
-            if let Some(answered) = cx.setup.parts.answered(answer.demand) {
-                let asked = cx.setup.parts.asked(answer.demand);
-                let known = if self.only_reads(cx) { asked } else { answered };
+            let sequence = writing.decoding.remove(done);
+            self.memory.hold(&cx.setup.parts, sequence.demand, false);
+            if let Some(with_output) = cx.setup.parts.answered(sequence.demand) {
+                let prompt = cx.setup.parts.asked(sequence.demand);
+                let known = if self.is_prefill_only(cx) {
+                    prompt
+                } else {
+                    with_output
+                };
                 self.store(cx, tokens, known);
                 self.tell_all(cx, NoteKind::Remembers, known);
             }
-            let writing_ns = cx.at_ns.saturating_sub(answer.first_ns);
-            self.complete(cx, answer.admission, writing_ns);
+            let decode_ns = cx.at_ns.saturating_sub(sequence.first_token_ns);
+            self.complete(cx, sequence.admission, decode_ns);
         }
         if let Some(memory) = cx.memory() {
-            self.make_room(cx, memory);
+            self.preempt_if_full(cx, memory);
         }
         self.settle(cx, None);
     }
 
-    fn tell_first_token(&mut self, cx: &mut Context<'_>, answer: &Answer) {
+    fn send_first_token(&mut self, cx: &mut Context<'_>, sequence: &Sequence) {
         if cx.setup.needs.memory.is_none() {
             return;
         }
         let job = self
             .active
             .iter()
-            .find(|job| job.admission == answer.admission);
+            .find(|job| job.admission == sequence.admission);
         if let Some(node) = job.map(|job| job.dispatch.node) {
-            self.tell(cx, node, NoteKind::FirstToken, answer.demand);
+            self.tell(cx, node, NoteKind::FirstToken, sequence.demand);
         }
     }
 
-    /// If requests need more memory than there is, the newest ones go back to the queue.
-    fn make_room(&mut self, cx: &Context<'_>, memory: &MemorySetup) {
+    /// Evicts cached prefixes, and then preempts requests, until the batch fits in the KV cache.
+    fn preempt_if_full(&mut self, cx: &Context<'_>, memory: &MemorySetup) {
         loop {
-            let room = memory.limits.size as f64 - self.writing().own() + 0.5;
+            let room = memory.limits.size as f64 - self.writing().private_tokens() + 0.5;
             let fits = self.memory.shrink(room.max(0.0) as u64) && room >= 0.0;
-            if fits || self.writing().answers.len() < 2 {
+            if fits || self.writing().decoding.len() < 2 {
                 return;
             }
             let writing = self.writing();
-            let priority = |place: &usize| cx.setup.parts.priority(writing.answers[*place].demand);
-            let Some(last) = (0..writing.answers.len()).max_by_key(priority) else {
+            let priority = |index: &usize| cx.setup.parts.priority(writing.decoding[*index].demand);
+            let Some(last) = (0..writing.decoding.len()).max_by_key(priority) else {
                 return;
             };
-            let mut newest = writing.answers.remove(last);
-            newest.written = writing.clock - newest.start;
-            writing.interrupted.insert(newest.admission, newest);
+            let mut newest = writing.decoding.remove(last);
+            newest.generated = writing.clock - newest.start;
+            writing.preempted.insert(newest.admission, newest);
             self.memory.hold(&cx.setup.parts, newest.demand, false);
             self.result.put_back += 1;
             if let Some((job, _)) = self.leave(cx, newest.admission) {
@@ -373,32 +414,33 @@ impl Server {
         }
     }
 
-    /// `is_first`: among those of its priority.
+    /// Queues an attempt by its priority. If `is_first`, it goes ahead of others with the same
+    /// priority.
     pub(super) fn wait_by_priority(&mut self, cx: &Context<'_>, job: Job, is_first: bool) {
         let priority = |job: &Job| cx.setup.parts.priority(job.dispatch.demand);
-        let behind = priority(&job) + u32::from(!is_first);
+        let first_behind = priority(&job) + u32::from(!is_first);
         self.waiting.insert(
             self.waiting
-                .partition_point(|other| priority(other) < behind),
+                .partition_point(|other| priority(other) < first_behind),
             job,
         );
     }
 
-    /// A request in service is cancelled.
+    /// Removes a canceled request from the batch.
     pub(super) fn stop_writing(&mut self, cx: &Context<'_>, admission: u32) {
         let Some(writing) = &mut self.writing else {
             return;
         };
-        let read = writing
-            .reading
-            .take_if(|(answer, _)| answer.admission == admission);
-        let place = writing
-            .answers
+        let prefilling = writing
+            .prefilling
+            .take_if(|(sequence, _)| sequence.admission == admission);
+        let index = writing
+            .decoding
             .iter()
-            .position(|answer| answer.admission == admission);
-        let written = place.map(|place| writing.answers.remove(place));
-        if let Some(answer) = read.map(|(answer, _)| answer).or(written) {
-            self.memory.hold(&cx.setup.parts, answer.demand, false);
+            .position(|sequence| sequence.admission == admission);
+        let generated = index.map(|index| writing.decoding.remove(index));
+        if let Some(sequence) = prefilling.map(|(sequence, _)| sequence).or(generated) {
+            self.memory.hold(&cx.setup.parts, sequence.demand, false);
         }
     }
 }
