@@ -51,7 +51,7 @@ pub enum Purpose {
     NoteChoice = 61,
     /// Request keys.
     Keys = 70,
-    /// Placement of servers in hash rings and tables.
+    /// The seed of the hash function that places servers in rings and tables.
     Layout = 71,
     /// Which servers are in a node's subset.
     Subset = 72,
