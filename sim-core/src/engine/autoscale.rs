@@ -1,10 +1,12 @@
-//! Autoscalers add and remove servers by their load, as the Kubernetes HPA does.
+//! Autoscaling: adds and removes servers based on their utilization, like the Kubernetes Horizontal
+//! Pod Autoscaler (HPA).
 //!
-//! What they decide joins the fault schedule at the moment at which it happens, so all that follows planned changes of
-//! servers follows it too.
+//! Each change is added to the fault schedule when it takes effect, so all code that handles
+//! planned server changes also handles autoscaling.
 //!
-//! Kubernetes measures the load over an interval and fetches it once in each. So a decision knows the mean of the interval
-//! before the last one, of the servers that have served for all of it.
+//! Kubernetes averages the load over an interval and fetches it once per interval. A decision
+//! therefore sees the mean utilization of the interval before the last one, and only for the
+//! servers that ran during all of that interval.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,93 +16,106 @@ use crate::config::fault_schedule::{Change, Planned};
 use crate::config::setup::Setup;
 use crate::config::{Autoscale, ScaledGroup};
 
-/// A group may grow to so many servers at once, or to twice its size.
-const GROWS_TO: u32 = 4;
+/// Without a scale-up policy, one decision can grow a group to twice its size or to this many
+/// servers, whichever is more. This is the HPA's default limit.
+const MIN_SCALE_UP_LIMIT: u32 = 4;
 
+/// The autoscaler of one server group. Times without a unit in their name are in quanta.
 #[derive(Clone, Debug)]
 pub struct Autoscaler {
     group: ScaledGroup,
     ticks: Ticks,
-    /// Time between two decisions [quanta], as all times here.
-    every: u64,
-    /// When it has added servers of late, and how many.
+    /// The time between two decisions.
+    interval: u64,
+    /// The recent scale-ups: their times and the numbers of servers added.
     added: VecDeque<(u64, u32)>,
-    next: u64,
-    /// For each server that it has asked for: since when it has taken requests, or from when on it will.
-    since: Vec<u64>,
-    /// Busy time of each server up to the last two decisions [ns]; `None`: it was down.
+    /// The time of the next decision.
+    next_decision: u64,
+    /// When each requested server became ready, or will become ready. The order is that of
+    /// `group.ids`.
+    ready_at: Vec<u64>,
+    /// The cumulative busy time of each server at the last two decisions, oldest first. `None`
+    /// means that the server was down.
     busy_ns: [Vec<Option<Nanos>>; 2],
-    /// What the rule has asked for of late, and when.
-    asked: VecDeque<(u64, u32)>,
-    /// Changes to come, by time and server.
-    agenda: BTreeMap<(u64, u32), Change>,
+    /// The recent results of [`desired_servers`], each preceded by its time. They form the
+    /// stabilization window.
+    recommendations: VecDeque<(u64, u32)>,
+    /// The changes that are still to come, by time and server.
+    scheduled: BTreeMap<(u64, u32), Change>,
 }
 
-/// How many servers the rule asks for (`GetResourceReplicas` in `replica_calculator.go`). There are `servers`. `busy` is
-/// the load of the `seen` ones, in percent of one server; `down` ones give no figures.
-pub fn desired(rules: &Autoscale, servers: u32, seen: u32, down: u32, busy: u64) -> u32 {
+/// Returns the number of servers that the HPA's formula recommends, following `GetResourceReplicas`
+/// in `replica_calculator.go`.
+///
+/// The group has `servers` servers. Of these, `measured` have reported a utilization, and
+/// `busy_percent` is its sum in percent. Another `down` servers have no metrics because they are
+/// down, and the rest are too new.
+pub fn desired_servers(rules: &Autoscale, servers: u32, measured: u32, down: u32, busy_percent: u64) -> u32 {
     let target = u64::from(rules.target_percent);
-    let Some(mean) = busy.checked_div(seen.into()) else {
+    let Some(mean) = busy_percent.checked_div(measured.into()) else {
         return servers;
     };
-    let grows = mean > target;
-    // On the way up, the others count as idle; on the way down, those that are down as busy. That may not turn the
-    // direction.
-    let (busy, counted) = if grows {
-        (busy, servers)
+    let scales_up = mean > target;
+    // When scaling up, servers without metrics count as idle. When scaling down, servers that are
+    // down count as fully utilized. If that reverses the direction, nothing changes.
+    let (busy_percent, counted) = if scales_up {
+        (busy_percent, servers)
     } else {
-        (busy + 100 * u64::from(down), seen + down)
+        (busy_percent + 100 * u64::from(down), measured + down)
     };
-    let (usage, counted) = (busy / u64::from(counted), u64::from(counted));
-    let is_near = usage.abs_diff(target) * 1_000_000 <= target * u64::from(rules.tolerance_ppm);
-    if is_near || grows != (usage > target) {
+    let (usage, counted) = (busy_percent / u64::from(counted), u64::from(counted));
+    let is_within_tolerance = usage.abs_diff(target) * 1_000_000 <= target * u64::from(rules.tolerance_ppm);
+    if is_within_tolerance || scales_up != (usage > target) {
         return servers;
     }
     (usage * counted).div_ceil(target) as u32
 }
 
 impl Autoscaler {
+    /// Creates one autoscaler for each server group that has autoscaling rules.
     pub fn all(setup: &Setup) -> Vec<Self> {
         let autoscaler = |group: &ScaledGroup| {
-            let every = setup.ticks.quantum_from(group.rules.every_ns);
-            let none = vec![Some(0); group.ids.len()];
+            let interval = setup.ticks.quantum_from(group.rules.every_ns);
+            let idle = vec![Some(0); group.ids.len()];
             Self {
-                every,
+                interval,
                 ticks: setup.ticks,
                 added: VecDeque::new(),
-                next: every,
-                since: vec![0; group.count as usize],
-                busy_ns: [none.clone(), none],
-                asked: [(0, group.count)].into(),
-                agenda: BTreeMap::new(),
+                next_decision: interval,
+                ready_at: vec![0; group.count as usize],
+                busy_ns: [idle.clone(), idle],
+                recommendations: [(0, group.count)].into(),
+                scheduled: BTreeMap::new(),
                 group: group.clone(),
             }
         };
         setup.scaled.iter().map(autoscaler).collect()
     }
 
-    /// The next quantum in which it does anything.
+    /// Returns the next quantum with a decision or a change.
     pub fn next_due(&self) -> u64 {
-        self.agenda
+        self.scheduled
             .first_key_value()
-            .map_or(self.next, |(&(quantum, _), _)| quantum.min(self.next))
+            .map_or(self.next_decision, |(&(quantum, _), _)| quantum.min(self.next_decision))
     }
 
-    /// The changes of a quantum. `busy_ns` is the busy time of all slots of a server since the run began; `None`: it is
-    /// down.
+    /// Makes a scaling decision if one is due, and returns the server changes of `quantum`.
+    ///
+    /// `busy_ns` returns the busy time of a server since the start of the run, summed over its
+    /// slots, or `None` if the server is down.
     pub fn advance(
         &mut self,
         quantum: u64,
         busy_ns: impl FnMut(u32) -> Option<Nanos>,
     ) -> Vec<Planned<Change>> {
-        if quantum == self.next {
-            self.next += self.every;
+        if quantum == self.next_decision {
+            self.next_decision += self.interval;
             let busy_ns = self.group.ids.iter().copied().map(busy_ns).collect();
             let size = self.size(quantum, busy_ns);
             self.resize(quantum, size);
         }
-        let later = self.agenda.split_off(&(quantum + 1, 0));
-        let due = std::mem::replace(&mut self.agenda, later).into_iter();
+        let later = self.scheduled.split_off(&(quantum + 1, 0));
+        let due = std::mem::replace(&mut self.scheduled, later).into_iter();
         let planned = |((quantum, id), change)| Planned {
             quantum,
             first: id,
@@ -110,51 +125,52 @@ impl Autoscaler {
         due.map(planned).collect()
     }
 
-    /// How many servers there shall be, after all limits.
-    fn size(&mut self, quantum: u64, now_ns: Vec<Option<Nanos>>) -> u32 {
+    /// Returns the new size of the group, after the stabilization windows and all limits.
+    /// `latest_ns` is the current cumulative busy time of each server.
+    fn size(&mut self, quantum: u64, latest_ns: Vec<Option<Nanos>>) -> u32 {
         let [from_ns, to_ns] = &self.busy_ns;
-        let has_served = |since: u64| since + 2 * self.every <= quantum;
-        let seen = self.since.iter().zip(from_ns.iter().zip(to_ns));
-        let seen = seen.filter(|(since, _)| has_served(**since));
-        let seen = seen.map(|(_, (from_ns, to_ns))| Some((*to_ns)? - (*from_ns)?));
-        let (seen, down): (Vec<_>, Vec<_>) = seen.partition(Option::is_some);
+        let has_served = |ready_at: u64| ready_at + 2 * self.interval <= quantum;
+        let samples = self.ready_at.iter().zip(from_ns.iter().zip(to_ns));
+        let (measured, down): (Vec<_>, Vec<_>) = samples
+            .filter(|(ready_at, _)| has_served(**ready_at))
+            .map(|(_, (from_ns, to_ns))| Some((*to_ns)? - (*from_ns)?))
+            .partition(Option::is_some);
         self.busy_ns.rotate_left(1);
-        self.busy_ns[1] = now_ns;
-        let servers = self.since.len() as u32;
-        let busy_ns: u128 = seen.iter().flatten().copied().map(u128::from).sum();
-        // Busy time of a server whose slots were all busy from one decision to the next.
-        let full_ns = self.every * self.ticks.quantum_ns * Nanos::from(self.group.slots);
-        let busy = (100 * busy_ns / u128::from(full_ns)) as u64;
-        let [seen, down] = [seen, down].map(|servers| servers.len() as u32);
-        let asked = desired(&self.group.rules, servers, seen, down, busy);
-        self.asked.push_back((quantum, asked));
+        self.busy_ns[1] = latest_ns;
+        let servers = self.ready_at.len() as u32;
+        let busy_ns: u128 = measured.iter().flatten().copied().map(u128::from).sum();
+        // The busy time of a server that is fully utilized for one interval.
+        let full_ns = self.interval * self.ticks.quantum_ns * Nanos::from(self.group.slots);
+        let busy_percent = (100 * busy_ns / u128::from(full_ns)) as u64;
+        let desired = desired_servers(&self.group.rules, servers, measured.len() as u32, down.len() as u32, busy_percent);
+        self.recommendations.push_back((quantum, desired));
         let Autoscale {
             up, down_after_ns, ..
         } = self.group.rules;
         let up_after = self.ticks.quantum_from(up.map_or(0, |up| up.after_ns));
         let down_after = self.ticks.quantum_from(down_after_ns);
-        self.asked
+        self.recommendations
             .retain(|&(at, _)| at + up_after.max(down_after) >= quantum);
         let within = |time: u64| {
             let recent = self
-                .asked
+                .recommendations
                 .iter()
                 .filter(move |&&(at, _)| at + time >= quantum);
-            recent.map(|&(_, asked)| asked)
+            recent.map(|&(_, desired)| desired)
         };
-        // On the way down the highest number of late counts, on the way up the lowest.
-        let highest = within(down_after).max().unwrap_or(asked);
-        let lowest = within(up_after).min().unwrap_or(asked);
+        // Scaling down follows the highest recent recommendation, and scaling up the lowest.
+        let highest = within(down_after).max().unwrap_or(desired);
+        let lowest = within(up_after).min().unwrap_or(desired);
         let size = match up {
-            None => highest.min(GROWS_TO.max(2 * servers)),
+            None => highest.min(MIN_SCALE_UP_LIMIT.max(2 * servers)),
             Some(up) => {
-                let every = self.ticks.quantum_from(up.every_ns);
-                self.added.retain(|&(at, _)| at + every > quantum);
+                let interval = self.ticks.quantum_from(up.every_ns);
+                self.added.retain(|&(at, _)| at + interval > quantum);
                 let before = servers.saturating_sub(self.added.iter().map(|added| added.1).sum());
                 let share = u64::from(before) * u64::from(up.share_percent);
-                let most = before + up.servers.max(share.div_ceil(100) as u32);
+                let limit = before + up.servers.max(share.div_ceil(100) as u32);
                 if lowest > servers {
-                    lowest.min(most.max(servers))
+                    lowest.min(limit.max(servers))
                 } else {
                     highest.min(servers)
                 }
@@ -166,53 +182,55 @@ impl Autoscaler {
         size
     }
 
-    /// Takes out a server that is down, else the newest. Returns since when it has taken requests, and its id.
-    fn take_one(&mut self, quantum: u64) -> Option<(u64, u32)> {
+    /// Removes a server from the group, preferring one that is down and otherwise the newest.
+    /// Returns its ready time and its ID.
+    fn remove_server(&mut self, quantum: u64) -> Option<(u64, u32)> {
         let Self {
-            since,
+            ready_at,
             group,
             busy_ns,
             ..
         } = self;
-        let is_down = |&place: &usize| since[place] < quantum && busy_ns[1][place].is_none();
-        let Some(down) = (0..since.len()).rfind(is_down) else {
-            return Some((since.pop()?, group.ids[since.len()]));
+        let is_down = |&index: &usize| ready_at[index] < quantum && busy_ns[1][index].is_none();
+        let Some(down) = (0..ready_at.len()).rfind(is_down) else {
+            return Some((ready_at.pop()?, group.ids[ready_at.len()]));
         };
-        // It is the last one to be used again.
+        // Move its ID to the end, so that it is the last one to be reused.
         group.ids[down..].rotate_left(1);
         for busy_ns in busy_ns {
             busy_ns[down..].rotate_left(1);
         }
-        Some((since.remove(down), *group.ids.last()?))
+        Some((ready_at.remove(down), *group.ids.last()?))
     }
 
+    /// Schedules the joins and departures that bring the group to `size` servers.
     fn resize(&mut self, quantum: u64, size: u32) {
-        while self.since.len() > size as usize {
-            let Some((since, id)) = self.take_one(quantum) else {
+        while self.ready_at.len() > size as usize {
+            let Some((ready_at, id)) = self.remove_server(quantum) else {
                 return;
             };
-            // It has not joined yet.
-            if since >= quantum {
-                self.agenda.remove(&(since, id));
+            // A server that has not joined yet is simply canceled.
+            if ready_at >= quantum {
+                self.scheduled.remove(&(ready_at, id));
             } else {
-                self.agenda.insert((quantum, id), Change::Leave);
+                self.scheduled.insert((quantum, id), Change::Leave);
                 let grace = self.ticks.quantum_from(self.group.grace_ns).max(1);
-                self.agenda.insert((quantum + grace, id), Change::Close);
+                self.scheduled.insert((quantum + grace, id), Change::Close);
             }
         }
-        while self.since.len() < size as usize {
-            let id = self.group.ids[self.since.len()];
-            // The last server with this id may still have to close.
+        while self.ready_at.len() < size as usize {
+            let id = self.group.ids[self.ready_at.len()];
+            // The previous server with this ID may still be in its grace period.
             let closes = self
-                .agenda
+                .scheduled
                 .keys()
                 .filter(|key| key.1 == id)
                 .map(|key| key.0 + 1)
                 .max();
             let start = self.ticks.quantum_from(self.group.rules.start_ns);
-            let since = (quantum + start).max(closes.unwrap_or(0));
-            self.agenda.insert((since, id), Change::Join);
-            self.since.push(since);
+            let ready_at = (quantum + start).max(closes.unwrap_or(0));
+            self.scheduled.insert((ready_at, id), Change::Join);
+            self.ready_at.push(ready_at);
         }
     }
 }
@@ -223,39 +241,40 @@ mod tests {
     use crate::engine::simulation::{Options, simulate};
     use crate::tests::fleet;
 
-    /// By hand, after the source of Kubernetes.
+    /// The expected values were calculated by hand from the Kubernetes source code.
     #[test]
-    fn the_rule_is_that_of_kubernetes() {
+    fn desired_servers_matches_the_kubernetes_formula() {
         let rules = Autoscale::default();
-        for (servers, seen, down, busy, expected) in [
+        for (servers, measured, down, busy_percent, expected) in [
             (4, 4, 0, 4 * 90, 6),
-            // Within a tenth of the target of 60 %, nothing happens.
+            // Utilization within 10% of the 60% target changes nothing.
             (10, 10, 0, 10 * 66, 10),
             (10, 10, 0, 10 * 67, 12),
             (10, 10, 0, 10 * 54, 10),
             (10, 10, 0, 10 * 53, 9),
             (10, 10, 0, 10 * 30, 5),
             (10, 10, 0, 0, 0),
-            // Percents are cut, to 44: one server is overloaded, and two are removed.
+            // The mean is truncated to 44%, so two servers are removed although one is overloaded.
             (9, 9, 0, 100 + 300, 7),
-            // New servers count as idle on the way up, and may not turn the direction.
+            // New servers count as idle when scaling up, but cannot reverse the direction.
             (8, 4, 0, 4 * 150, 10),
             (7, 4, 0, 4 * 100, 7),
-            // On the way down, only those seen count.
+            // When scaling down, only measured servers count.
             (8, 4, 0, 4 * 30, 2),
             (4, 0, 0, 0, 4),
-            // Those that are down count as idle on the way up, and as busy on the way down.
+            // Servers that are down count as idle when scaling up, and as fully utilized when
+            // scaling down.
             (7, 3, 4, 3 * 100, 7),
             (7, 3, 4, 3 * 200, 10),
             (7, 4, 3, 4 * 30, 7),
             (10, 9, 1, 9 * 30, 7),
         ] {
-            let found = desired(&rules, servers, seen, down, busy);
-            assert_eq!(found, expected, "{servers} {seen} {down} {busy}");
+            let actual = desired_servers(&rules, servers, measured, down, busy_percent);
+            assert_eq!(actual, expected, "{servers} {measured} {down} {busy_percent}");
         }
     }
 
-    /// Nobody asks for anything, and server 1 is down: it goes, and not the newest.
+    /// The group is idle and server 1 is down, so server 1 is removed instead of the newest server.
     #[test]
     fn servers_that_are_down_are_removed_first() {
         let scenario = fleet(
@@ -263,7 +282,7 @@ mod tests {
              servers.0.autoscale = { target = '60%', min = 1, max = 4, down_after = '0s' }",
         );
         let mut autoscaler = Autoscaler::all(&Setup::new(&scenario, 0, 0)).remove(0);
-        // The first decision knows no load yet.
+        // The first decision has no utilization data yet.
         let [_, changes] = [(); 2].map(|()| {
             let quantum = autoscaler.next_due();
             autoscaler.advance(quantum, |id| (id != 1).then_some(0))
@@ -275,9 +294,9 @@ mod tests {
         assert_eq!(changes, [(1, Change::Leave)]);
     }
 
-    /// Policies draw among the servers that are there, not among all that might come.
+    /// Policies must draw from the servers that exist, not from all that the autoscaler could add.
     #[test]
-    fn what_the_autoscaler_never_uses_changes_nothing() {
+    fn an_unreached_maximum_does_not_affect_results() {
         let [few, many] = [6, 3_000].map(|max| {
             let scenario = fleet(&format!(
                 "policy = 'two_choices'

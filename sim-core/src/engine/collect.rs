@@ -12,7 +12,7 @@ use crate::config::fault_schedule::NodeChange;
 use crate::config::setup::Setup;
 use crate::messages::{Dispatch, Responses, to_node};
 use crate::model::result::{DetectionTimes, NodeResult, Outcome, RunResult};
-use crate::node::counters::{NodeCounters, WorkerBuffers};
+use crate::node::counters::{MEASURED, NodeCounters, WorkerBuffers};
 use crate::node::health::HealthRules;
 use crate::node::health::track::Now;
 use crate::node::requests::InFlight;
@@ -20,8 +20,9 @@ use crate::node::requests::waiting::ClientRequest;
 use crate::policy::view::View;
 use crate::server::{Meters, Servers, slots};
 
-/// Adds one node to the result. A request that is still in flight is recorded with its latency so
-/// far, which is a lower bound.
+/// Adds the metrics of one node to `result`. `in_flight_since_ns` lists the arrival times of the
+/// requests that are still in flight. They are recorded with their latency so far, which is a lower
+/// bound.
 pub fn add_node(
     setup: &Setup,
     result: &mut RunResult,
@@ -34,19 +35,19 @@ pub fn add_node(
         counters.end(is_measured, Outcome::InFlight);
         if is_measured {
             let latency_ns = result.end_ns - arrived_ns;
-            counters.latency_sum_ns[1] += u128::from(latency_ns);
+            counters.latency_sum_ns[MEASURED] += u128::from(latency_ns);
             result.latency.record(latency_ns);
             result.unfinished_ns = result.unfinished_ns.into_iter().chain([latency_ns]).min();
         }
     }
     let [mut total, measured] = counters.counts;
     total.add(&measured);
-    assert!(total.is_conserved(), "requests lost count: {total:?}");
+    assert!(total.is_conserved(), "arrivals do not match outcomes: {total:?}");
     assert!(
         measured.is_conserved(),
-        "measured requests lost count: {measured:?}"
+        "measured arrivals do not match outcomes: {measured:?}"
     );
-    let latency_sum_ns = counters.latency_sum_ns[1];
+    let latency_sum_ns = counters.latency_sum_ns[MEASURED];
     result.nodes.push(NodeResult {
         measured,
         total,
@@ -56,8 +57,8 @@ pub fn add_node(
     });
 }
 
-/// The time from each node crash until another node first suspects it through its own probes [ns].
-/// Crashes that nobody detected before the node recovered are left out.
+/// Returns the time from each node crash until another node first suspects the crashed node through
+/// its own probes. Crashes that were not detected before the node recovered are left out.
 fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
     let mut suspicions: Vec<(u32, Nanos)> = nodes
         .iter()
@@ -67,13 +68,13 @@ fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
     suspicions.sort_unstable();
     let changes = &setup.plan.nodes;
     let mut first_ns = Vec::new();
-    for (place, crash) in changes.iter().enumerate() {
+    for (index, crash) in changes.iter().enumerate() {
         if crash.change != NodeChange::Crash || suspicions.is_empty() {
             continue;
         }
         let at_ns = crash.quantum * setup.ticks.quantum_ns;
         for node in crash.first..crash.end {
-            let later = changes[place + 1..].iter();
+            let later = changes[index + 1..].iter();
             let next = later
                 .clone()
                 .find(|next| (next.first..next.end).contains(&node));
@@ -81,7 +82,7 @@ fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
             let from = suspicions.partition_point(|&suspicion| suspicion < (node, at_ns));
             let first = suspicions
                 .get(from)
-                .filter(|&&(of, ns)| of == node && ns < end_ns);
+                .filter(|&&(suspect, ns)| suspect == node && ns < end_ns);
             first_ns.extend(first.map(|&(_, ns)| ns - at_ns));
         }
     }
@@ -109,7 +110,8 @@ pub fn assemble(
     let offered_ns = slots::offered_ns(setup).into_iter().zip(&*setup.capacities);
     for (server, (offered_ns, &slots)) in result.servers.iter_mut().zip(offered_ns) {
         let broken_ns = u128::from(server.broken_ns) * u128::from(slots);
-        // Servers that leave, drain or lose slots finish what is in service.
+        // Busy time can exceed the offered time, because servers that leave, drain or lose slots
+        // still finish their requests.
         server.slot_ns = offered_ns.saturating_sub(broken_ns).max(server.busy_ns);
     }
     for node in &result.nodes {
@@ -125,47 +127,47 @@ pub fn assemble(
     assert_eq!(
         sent,
         arrived + in_transit + result.cut_off,
-        "attempts lost count"
+        "sent attempts do not match those that arrived, were lost or are in transit"
     );
     result.membership.first_suspicion_ns = first_suspicions(setup, &result.nodes);
     result
 }
 
-/// The node and arrival time [ns] of each open request on the fast path, sorted. There, only
-/// messages and servers hold the requests. The list is empty in the general loop, where nodes hold
-/// them.
+/// Returns the node and the arrival time of each open request on the fast path, sorted. On that
+/// path, only messages and servers hold the requests. The list is empty in the general loop, where
+/// the nodes hold them.
 pub(super) fn requests_in_transit<'a>(
     setup: &Setup,
     event_loop: Option<&EventLoop>,
     shards: impl Iterator<Item = (&'a Servers, &'a Responses)>,
     workers: &[WorkerBuffers],
 ) -> Vec<(u32, Nanos)> {
-    let mut all = Vec::new();
+    let mut requests = Vec::new();
     if !setup.needs_general_loop {
-        let name = |sent: &Dispatch| (sent.node, sent.request);
+        let node_and_arrival = |sent: &Dispatch| (sent.node, sent.request);
         for (servers, responses) in shards {
-            all.extend(servers.attempts().map(name));
-            all.extend(
+            requests.extend(servers.attempts().map(node_and_arrival));
+            requests.extend(
                 responses
                     .pending()
                     .map(|response| (response.node, response.request)),
             );
         }
-        all.extend(
+        requests.extend(
             workers
                 .iter()
                 .flat_map(|worker| worker.outbox.pending())
-                .map(name),
+                .map(node_and_arrival),
         );
-        all.extend(
+        requests.extend(
             event_loop
                 .iter()
                 .flat_map(|events| &events.sent)
-                .map(|(_, sent)| name(sent)),
+                .map(|(_, sent)| node_and_arrival(sent)),
         );
-        all.sort_unstable();
+        requests.sort_unstable();
     }
-    all
+    requests
 }
 
 fn take<R: Resource>(world: &mut World) -> R {
@@ -208,7 +210,7 @@ pub fn collect(world: &mut World) -> RunResult {
     let sent = requests_in_transit(&setup, event_loop.as_ref(), shards.iter(world), &workers);
     let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthRules, &View)>();
     for (id, (counters, in_flight, mut health, view)) in (0..).zip(query.iter_mut(world)) {
-        let left = in_flight.arrivals(to_node(&sent, id, |sent| sent.0));
+        let open_since_ns = in_flight.arrivals(to_node(&sent, id, |sent| sent.0));
         for ClientRequest {
             arrived_ns,
             demand,
@@ -232,7 +234,7 @@ pub fn collect(world: &mut World) -> RunResult {
             view.count_pool(&mut connections);
         }
         let detection = health.finish(&now, view);
-        add_node(&setup, result, counters.clone(), detection, left);
+        add_node(&setup, result, counters.clone(), detection, open_since_ns);
     }
     let mut meters = Meters::default();
     for mut shard in world.query::<&mut Servers>().iter_mut(world) {
@@ -245,7 +247,7 @@ pub fn collect(world: &mut World) -> RunResult {
     }
     for worker in &workers {
         in_transit += worker.outbox.pending().count() as u64;
-        result.latency.merge(&worker.latency[1]);
+        result.latency.merge(&worker.latency[MEASURED]);
         worker.kinds.add_to(result);
         worker.tokens.add_to(result);
     }

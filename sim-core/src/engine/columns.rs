@@ -7,8 +7,8 @@
 use bevy_ecs::prelude::*;
 use bevy_ecs::query::ContiguousQueryData;
 
-/// The components that `query` matches, as slices in spawn order: `Query<(&A, &mut B)>` gives
-/// `(&[A], &mut [B])`. Writes bypass change detection, which the engine does not use.
+/// Returns the components that `query` matches, as slices in spawn order: `Query<(&A, &mut B)>`
+/// gives `(&[A], &mut [B])`. Writes bypass change detection, which the engine does not use.
 #[inline]
 pub fn columns<'w, 's, D>(query: Query<'w, 's, D>) -> <D::Contiguous<'w, 's> as Table>::Columns
 where
@@ -77,6 +77,7 @@ pub trait Table {
     /// A slice, or a tuple of slices.
     type Columns;
 
+    /// Converts the query result to plain slices.
     fn into_columns(self) -> Self::Columns;
 }
 
@@ -85,11 +86,13 @@ pub trait Columns: Sized + Send {
     /// The components of one entity.
     type Row;
 
+    /// Returns the number of entities.
     fn row_count(&self) -> usize;
 
     /// Returns the rows before `middle`, and the remaining rows.
     fn split_rows(self, middle: usize) -> (Self, Self);
 
+    /// Returns the components of each entity, in order.
     fn rows(self) -> impl Iterator<Item = Self::Row>;
 }
 
@@ -129,10 +132,10 @@ impl<'a, T: Send> Columns for &'a mut [T] {
 macro_rules! impl_for_tuples {
     () => {};
     ($Head:ident $head:ident $($Tail:ident $tail:ident)*) => {
-        impl_for_tuples!(@one $Head $head $($Tail $tail)*);
+        impl_for_tuples!(@tuple $Head $head $($Tail $tail)*);
         impl_for_tuples!($($Tail $tail)*);
     };
-    (@one $($T:ident $column:ident)+) => {
+    (@tuple $($T:ident $column:ident)+) => {
         impl<$($T: Table),+> Table for ($($T,)+) {
             type Columns = ($($T::Columns,)+);
 

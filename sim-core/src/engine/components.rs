@@ -48,7 +48,7 @@ pub struct NodeBundle {
     pub traffic: Traffic,
     /// Open requests with their attempts and timers, and requests that wait for a server.
     pub in_flight: InFlight,
-    /// Health checks, outlier ejection and slow start.
+    /// Health checks, outlier detection and slow start.
     pub health: HealthRules,
     /// Gossip rounds, and the log of view changes to pass on.
     pub gossip: GossipState,
@@ -72,7 +72,7 @@ pub struct NodeBundle {
 /// "now": a system that gives a node new work resets this component.
 #[derive(Component, Clone, Copy, Debug, Default)]
 pub struct NextWakeup {
-    /// The time of the node's next arrival or timer [ns].
+    /// The time of the node's next arrival or timer.
     pub requests_ns: Nanos,
     /// The next quantum in which the node must apply its health rules.
     pub health_quantum: u64,

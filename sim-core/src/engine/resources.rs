@@ -33,7 +33,7 @@ pub use crate::node::trace_feed::TraceFeed;
 use crate::policy::view::Freshness;
 use crate::server::Snapshot;
 
-/// In place of a tick or a quantum: nothing is pending.
+/// The tick or quantum that is reported when nothing is pending.
 pub const NEVER: u64 = u64::MAX;
 
 /// The current tick, and which schedules run in it.
@@ -65,7 +65,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The clock at tick 0, in which both schedules run.
+    /// Creates the clock at tick 0, in which both schedules run.
     pub fn new(setup: &Setup) -> Self {
         Self {
             tick: 0,
@@ -80,17 +80,17 @@ impl Clock {
         }
     }
 
-    /// The start of the current tick [ns].
+    /// Returns the start of the current tick.
     pub const fn now_ns(&self) -> Nanos {
         self.tick * self.tick_ns
     }
 
-    /// The first quantum that starts after `at_ns`.
+    /// Returns the first quantum that starts after `at_ns`.
     pub const fn quantum_after(&self, at_ns: Nanos) -> u64 {
         at_ns / (self.ticks_per_quantum * self.tick_ns) + 1
     }
 
-    /// The start of the next tick in which a schedule is due [ns].
+    /// Returns the start of the next tick in which a schedule is due.
     pub fn next_tick_ns(&self, next_due: &NextDue) -> Nanos {
         self.next_tick(next_due).saturating_mul(self.tick_ns)
     }

@@ -5,7 +5,7 @@
 //! process its own events in time order, independently of the others and on any thread.
 //!
 //! Each tick runs [`Control`] if it is due, then [`Requests`], then [`advance_clock`], which skips
-//! the ticks in which nothing happens.
+//! the ticks without events.
 //!
 //! Systems run one after the other, since each consumes what the previous one produced. The
 //! parallelism is inside the systems, over shards and nodes. A system for a feature that the

@@ -87,7 +87,7 @@ pub fn spawn_fleet(
     Ok(world)
 }
 
-/// The shard with the servers `first..first + len`.
+/// Builds the shard with the servers `first..first + len`.
 fn shard(scenario: &Scenario, setup: &Setup, first: u32, len: u32) -> ShardBundle {
     // The timing wheels cover eight mean service times plus a round trip, which is enough for
     // nearly every response. Later ones take a slower path.
@@ -140,7 +140,7 @@ fn node(scenario: &Scenario, setup: &Setup, statuses: &NodeStatuses, id: NodeId)
     }
 }
 
-/// The buffers of one task, with one outbox for each shard.
+/// Builds the buffers of one task, with one outbox for each shard.
 fn worker(scenario: &Scenario, setup: &Setup, shard_size: u32, keeps_log: bool) -> WorkerBuffers {
     // Nearly every attempt arrives within twice the mean delay.
     let horizon = setup

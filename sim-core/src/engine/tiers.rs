@@ -26,13 +26,13 @@ use crate::server::event::calls::Call;
 
 /// Runs the tiers in step and carries calls and responses between them. All lists are by tier.
 pub struct Tiers {
-    /// The delay of a response or a cancellation between two tiers [ns].
+    /// The delay of a response or a cancellation between two tiers.
     hop_ns: Nanos,
-    /// The tier that calls this one. The entry of tier 0 is unused.
+    /// For each tier, the tier that calls it. The entry of tier 0 is unused.
     caller: Vec<usize>,
-    /// The tier that each server group of this one calls.
+    /// For each tier, the tier that each of its server groups calls.
     callee_of_group: Vec<Vec<usize>>,
-    /// The node of this tier that each server of the calling tier uses.
+    /// For each tier, the node that each server of the calling tier uses.
     node_of_caller: Vec<Vec<u32>>,
     has_started: bool,
     /// A buffer for the calls of one tier while they are delivered.
@@ -40,7 +40,7 @@ pub struct Tiers {
 }
 
 impl Tiers {
-    /// `worlds` has the world of each tier.
+    /// Connects the tiers of `scenario`. `worlds` has the world of each tier.
     pub fn new(scenario: &Scenario, worlds: &[World]) -> Self {
         let callers = scenario.behind.iter().map(|fleet| fleet.caller);
         let caller: Vec<usize> = std::iter::once(0).chain(callers).collect();
@@ -77,8 +77,8 @@ impl Tiers {
     pub fn step_event_loops(&mut self, tiers: &mut [EventLoopFleet<'_>]) -> bool {
         self.start(tiers);
         loop {
-            // The earliest tier may run until one before it can call, which takes no time, or
-            // one after it can respond, which takes a hop.
+            // The earliest tier may run until a lower-numbered tier can call it, which takes no
+            // time, or a higher-numbered tier can respond, which takes one hop.
             let (mut earliest, mut now_ns, mut until_ns) = (0, Nanos::MAX, Nanos::MAX);
             for (number, tier) in tiers.iter().enumerate() {
                 let next_ns = tier.event_loop.next_ns;
@@ -172,16 +172,18 @@ impl Tiers {
     }
 }
 
-/// A fleet as a tier, whether the schedules or the event loop run it.
+/// The interface of one tier, which hides whether the schedules or the event loop run it.
 trait Tier {
-    /// The start of the next tick in which it has work [ns].
+    /// Returns the start of the next tick in which the tier has work.
     fn next_tick_ns(&self) -> Nanos;
 
-    /// Moves to that tick. Returns false if the fleet has ended its run.
+    /// Moves to the next tick in which the tier has work. Returns false if its run has ended.
     fn advance_clock(&mut self) -> bool;
 
+    /// Runs the current tick.
     fn run_tick(&mut self);
 
+    /// Borrows the state that other tiers access.
     fn port(&mut self) -> Port<'_>;
 }
 
@@ -277,10 +279,13 @@ pub type PortParams = (
     >,
 );
 
-/// A fleet that its schedules run.
+/// A fleet that is run by its schedules instead of the event loop.
 pub struct ScheduledFleet<'a> {
+    /// The fleet's entities and resources.
     pub world: &'a mut World,
+    /// The schedules that were built for `world`.
     pub schedules: &'a mut TickSchedules,
+    /// The cached system state from which the fleet's [`Port`] is fetched.
     pub port: &'a mut SystemState<PortParams>,
 }
 

@@ -3,21 +3,26 @@
 pub use super::Status;
 use crate::base::time::Nanos;
 
+/// The end of one attempt, as it is reported to the policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptResult {
+    /// When the attempt ended at the node.
     pub at_ns: Nanos,
-    /// 0 unless the policy asks for it ([`crate::policy::Needs::timed_answers`]).
+    /// When the attempt was sent. It is 0 unless the policy declares in [`crate::policy::Needs`]
+    /// that it needs response times.
     pub sent_ns: Nanos,
-    /// `None`: nobody waits for the response any more, because the client gave up or another attempt was faster.
+    /// How the attempt ended. `None` if the node stopped waiting for the response, because the
+    /// request timed out or another attempt succeeded first.
     pub status: Option<Status>,
 }
 
 impl AttemptResult {
-    /// Needs [`crate::policy::Needs::timed_answers`].
+    /// Returns the duration of the attempt. It is valid only if [`Self::sent_ns`] is set.
     pub const fn took_ns(&self) -> Nanos {
         self.at_ns - self.sent_ns
     }
 
+    /// Returns whether the attempt succeeded.
     pub const fn is_ok(&self) -> bool {
         matches!(self.status, Some(Status::Ok))
     }

@@ -1,101 +1,116 @@
-//! Load signals, or notes: what servers tell load balancers besides heartbeats and responses.
+//! Load signals: extra messages from servers to nodes that some policies need, such as probe
+//! responses, idle notifications and cache events.
 //!
-//! A note goes to one load balancer. Its delay has the distribution `network.server_node` and comes from a random stream of
-//! its own, so notes change no response; a note that comes with a response has its delay. Partitions and crashed load
-//! balancers lose notes as they lose responses.
+//! Each signal goes to one node. Its delay follows `network.server_node` and is drawn from a
+//! separate random stream, so enabling signals does not change the delay of any response. A signal
+//! that is attached to a response has the delay of that response. Partitions and node crashes drop
+//! signals just as they drop responses.
 
 use crate::base::time::Nanos;
 
-/// Size of a note or a probe on its own [bytes]: 20 of payload, 28 of IPv4 and UDP headers.
+/// The size of a signal or probe that is sent as a separate packet: 20 bytes of payload and 28
+/// bytes of IPv4 and UDP headers.
 pub const NOTE_BYTES: u64 = 48;
 
-/// When servers send notes without being asked.
+/// The occasion on which a server sends an unsolicited load signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// To a random load balancer when the server becomes idle, and to the same one when it no longer is.
+    /// The server notifies a random node when it becomes idle, and the same node when it becomes
+    /// busy again.
     Idle,
-    /// With each heartbeat.
+    /// The server sends a signal with each heartbeat.
     Heartbeats,
 }
 
-/// Whom a server tells about its memory.
+/// Which nodes learn about the contents of a server's cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listeners {
-    /// The load balancer of a request gets its first token.
+    /// Only the node that sent a request is notified, when the first token is generated.
     Sender,
-    /// All load balancers hear what it remembers and forgets.
+    /// In addition, all nodes are notified of cache insertions and evictions.
     All,
 }
 
+/// The reason for a load signal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NoteKind {
-    /// The answer to a probe.
+    /// The response to a probe.
     #[default]
     Probe,
-    /// The server is idle. No other load balancer is told.
+    /// The server has become idle. Only one node is notified.
     Idle,
     /// The server is no longer idle.
     Busy,
-    /// Part of the response to a request that was served.
+    /// Attached to the response to a request that was served.
     AttemptResult,
-    /// Part of a heartbeat.
+    /// Attached to a heartbeat.
     Report,
-    /// The first token of an answer.
+    /// An LLM server has generated the first token of a response.
     FirstToken,
-    /// The server now remembers what a request asked for.
+    /// The server has added the data of a request to its cache.
     Remembers,
-    /// It no longer remembers a part of a key.
+    /// The server has evicted an entry from its cache.
     Forgets,
 }
 
 impl NoteKind {
-    /// Whether it is a packet of its own.
+    /// Returns whether the signal needs its own packet instead of being attached to another
+    /// message.
     pub const fn is_alone(self) -> bool {
         !matches!(self, Self::AttemptResult | Self::Report | Self::FirstToken)
     }
 }
 
-/// Totals of a server since the start of the run, at the time `at_ns`. Crashes do not reset them.
+/// The cumulative counters of a server since the start of the run. A crash does not reset them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Counters {
+    /// When the counters were read.
     pub at_ns: Nanos,
+    /// The number of completed requests.
     pub completed: u32,
+    /// The number of failed requests.
     pub failed: u32,
-    /// Busy time of all slots together [ns].
+    /// The busy time, summed over all slots.
     pub busy_ns: Nanos,
+    /// The number of requests that the server can serve concurrently.
     pub slots: u32,
 }
 
+/// A load signal in transit from a server to a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct SignalMessage {
-    /// The receiver.
+    /// The receiving node.
     pub node: u32,
-    /// Arrival, from the start of its tick [ns].
+    /// The arrival time, relative to the start of the tick in which the signal arrives.
     pub offset_ns: u32,
-    /// The sender.
+    /// The sending server.
     pub server: u32,
-    /// Counts the notes of the server (modulo 2^32).
+    /// The sequence number among the signals of this server. It wraps around.
     pub number: u32,
+    /// The reason for the signal.
     pub kind: NoteKind,
-    /// Number of the probe or of the attempt.
+    /// The number of the probe or attempt that the signal refers to.
     pub attempt: u32,
-    /// Requests in service and waiting.
+    /// The number of requests at the server, in service or queued.
     pub load: u32,
-    /// Of those, waiting.
+    /// The number of queued requests at the server.
     pub waiting: u32,
-    /// Of a probe: latency of requests that arrived at about the present load [ns], 0 if unknown. Of an attempt: its
-    /// service time [ns].
+    /// For a probe, the latency of requests that arrived at about the current load, or 0 if it is
+    /// unknown. For a response, the service time of the attempt.
     pub latency_ns: f32,
-    /// Share of the memory for tokens that requests in service need.
+    /// The fraction of an LLM server's KV cache that the requests in service occupy.
     pub memory_used: f32,
-    /// What the server has read or remembers, as demand bits; or the name of the part that it forgets.
+    /// For a first token or a cache insertion, the demand bits of the data that was processed or
+    /// cached. For an eviction, the ID of the evicted entry.
     pub memory: u64,
-    /// Of attempts and reports, if the policy asks for them; else 0.
+    /// The server's counters. They are zero unless the policy needs them and the signal is attached
+    /// to a response or a heartbeat.
     pub counters: Counters,
 }
 
 impl SignalMessage {
-    /// A total order of the notes of a tick: by node, time and sender.
+    /// Returns a key that totally orders the signals of one tick: by node, arrival time, server and
+    /// sequence number.
     pub const fn order(&self) -> (u64, u64) {
         let Self {
             node,

@@ -1,7 +1,10 @@
-//! Messages between servers and load balancers, and where they wait for the receiver.
+//! The messages between servers and nodes, and the queues that hold them while they are in transit.
 //!
-//! A sender writes into an outbox that it or its task owns, and the receiver reads it in a later tick. So no
-//! message needs a lock. What is sent in a tick arrives in a later one: no delay is below a tick.
+//! A node sends a [`Dispatch`] to a server. A server sends a [`Response`], a [`Heartbeat`] or a
+//! [`SignalMessage`] to a node.
+//!
+//! A sender writes only to a queue that it or its task owns. No network delay is shorter than a
+//! tick, so the receiver always reads the message in a later tick, and no lock is needed.
 
 #![expect(
     clippy::inline_always,
@@ -9,7 +12,7 @@
 )]
 
 pub mod attempt_result;
-pub mod load_signal; // what servers send besides heartbeats and responses // what a policy learns about an attempt that has ended
+pub mod load_signal;
 
 use std::sync::OnceLock;
 
@@ -21,53 +24,65 @@ use crate::base::time_grid::Ticks;
 use crate::base::timing_wheel::Wheel;
 use load_signal::SignalMessage;
 
-/// What a load balancer sends to a server, in the order of simultaneous messages with one number.
+/// The content of a message from a node to a server.
+///
+/// Simultaneous messages with the same attempt number are processed in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Message {
+    /// One try of a request.
     Attempt {
-        /// What the sender wants to read in the response: the slot where it keeps the request, or the time of its arrival if the
-        /// request ends with its first response. Then only messages and servers know it.
+        /// An opaque tag that the response echoes. In the general loop, it is the slot of the
+        /// request at the node. On the fast path, where nodes do not store requests, it is the
+        /// arrival time of the request in nanoseconds.
         request: u64,
-        /// The request's 64 demand bits, or its service time [ns] if a trace states it.
+        /// The 64 random bits from which the server derives the request's work, or the service time
+        /// in nanoseconds if a trace specifies it.
         demand: u64,
     },
-    /// The server drops the attempt with this number and sends no response. It does nothing if the
-    /// attempt has ended or not yet arrived.
+    /// Tells the server to drop the attempt with this number without responding. It has no effect
+    /// if the attempt has already ended or has not arrived yet.
     Cancel,
-    /// Asks for the load of the server. It takes no slot.
+    /// Asks for the server's load. A probe does not occupy a slot.
     Probe,
-    /// A health check, and the delay of its answer [ns].
+    /// A health check. The value is the network delay of its response, in nanoseconds.
     Check(Nanos),
 }
 
-/// In place of the request of a message that is no attempt.
+// Reserved values of `Dispatch::request` that mark messages other than attempts.
 const CANCEL: u64 = u64::MAX;
 const PROBE: u64 = u64::MAX - 1;
-const CHECK: u64 = u64::MAX - 2;
+const HEALTH_CHECK: u64 = u64::MAX - 2;
 
-/// A [`Message`] on its way, mostly an attempt. A server handles those of a tick by (offset, node, attempt, message).
+/// A [`ServerMessage`] in transit, in a compact encoding.
+///
+/// A server processes the messages of a tick in the order of arrival time, node, attempt number and
+/// content.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Dispatch {
-    /// Arrival, from the start of its tick [ns]. Below 2^29.
+    /// The arrival time, relative to the start of the tick in which the message arrives. It is less
+    /// than 2^29.
     pub offset_ns: u32,
+    /// The receiving server.
     pub server: u32,
-    /// The sender.
+    /// The sending node.
     pub node: u32,
-    /// Counts the attempts of the sender (modulo 2^32).
+    /// The sequence number among the attempts of the sending node. It wraps around.
     pub attempt: u32,
-    /// With `demand`: see [`Dispatch::message`].
+    /// The tag of an attempt, or a reserved value for other messages. See [`Dispatch::message`].
     pub request: u64,
+    /// The demand of an attempt, or the response delay of a health check in nanoseconds.
     pub demand: u64,
 }
 
 impl Dispatch {
+    /// Encodes `message` for delivery from `node` to `server`.
     #[inline(always)]
     pub fn new(offset_ns: u32, node: u32, server: u32, attempt: u32, message: Message) -> Self {
         let (request, demand) = match message {
             Message::Attempt { request, demand } => (request, demand),
             Message::Cancel => (CANCEL, 0),
             Message::Probe => (PROBE, 0),
-            Message::Check(delay_ns) => (CHECK, delay_ns),
+            Message::Check(delay_ns) => (HEALTH_CHECK, delay_ns),
         };
         Self {
             offset_ns,
@@ -79,12 +94,13 @@ impl Dispatch {
         }
     }
 
+    /// Decodes the content of the message.
     #[inline]
     pub const fn message(&self) -> Message {
         match self.request {
             CANCEL => Message::Cancel,
             PROBE => Message::Probe,
-            CHECK => Message::Check(self.demand),
+            HEALTH_CHECK => Message::Check(self.demand),
             request => Message::Attempt {
                 request,
                 demand: self.demand,
@@ -92,6 +108,8 @@ impl Dispatch {
         }
     }
 
+    /// Returns whether a server processes this message before `other`, which must arrive in the
+    /// same tick.
     #[inline]
     pub fn precedes(&self, other: &Self) -> bool {
         let order = |sent: &Self| (sent.offset_ns, sent.node, sent.attempt);
@@ -101,37 +119,44 @@ impl Dispatch {
             .is_lt()
     }
 
+    /// Returns whether this is an attempt, as opposed to a cancellation, probe or health check.
     pub const fn is_attempt(&self) -> bool {
-        self.request < CHECK
+        self.request < HEALTH_CHECK
     }
 }
 
-/// How an attempt ended at the server. The order is the order of simultaneous responses.
+/// How an attempt ended. Simultaneous responses are processed in the order of the variants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
+    /// The server responded successfully.
     #[default]
     Ok,
-    /// Slots and queue were full.
+    /// The server rejected the attempt because its slots and its queue were full.
     Full,
-    /// The server was down: nothing was sent.
+    /// The server was down and refused the connection, so it never saw the request.
     Refused,
-    /// The server crashed with the attempt inside.
+    /// The server crashed after it had accepted the attempt.
     Lost,
-    /// The answer is an error.
+    /// The server responded with an error.
     Failed,
-    /// The load balancer gave the attempt up. No response says so.
+    /// The attempt timed out at the node. No [`Response`] has this status.
     TimedOut,
 }
 
-/// A response on its way to a load balancer. 24 bytes, because there is one per request.
+/// A response in transit to a node. It is kept to 24 bytes because there is one per attempt.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Response {
+    /// The receiving node.
     pub node: u32,
+    /// The arrival time within the tick, and the status.
     pub moment: ArrivalOrder,
+    /// The sending server.
     pub server: u32,
-    /// Different for all responses of a tick to one node: with it their order is total.
+    /// The attempt number. It is unique among the responses to one node in a tick, which makes
+    /// their order total.
     pub attempt: u32,
-    /// That of the [`Dispatch`]; see also [`Responses::push_served`].
+    /// The tag from [`Dispatch::request`]. [`Responses::push_served`] may store the service time in
+    /// the upper 32 bits.
     pub request: u64,
 }
 
@@ -141,40 +166,48 @@ impl Response {
         (self.node as u64) << 32 | self.moment.0 as u64
     }
 
+    /// Returns whether this is the response to a health check.
     #[inline]
     pub const fn answers_check(&self) -> bool {
-        self.request == CHECK
+        self.request == HEALTH_CHECK
     }
 
+    /// Returns whether this response sorts before `other`, which must arrive in the same tick. The
+    /// order is by node, arrival time, status and attempt number.
     #[inline]
     pub fn precedes(&self, other: &Self) -> bool {
         (self.key(), self.attempt) < (other.key(), other.attempt)
     }
 }
 
-/// When a response arrives in its tick, and its status, in this order.
+/// The arrival time of a response within its tick and its status, packed so that values sort by
+/// time and then by status.
 ///
-/// The status has the three lowest bits. The time fills the upper ones, so that the leading bits of
-/// responses are spread evenly.
+/// The status is in the three lowest bits. The time is shifted to the top, so that the leading bits
+/// are evenly distributed and can serve as the bucket of a bucket sort.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArrivalOrder(u32);
 
 impl ArrivalOrder {
+    /// Packs an offset from the start of a tick and a status other than [`Status::TimedOut`].
     #[inline]
     pub const fn new(ticks: &Ticks, offset_ns: u32, status: Status) -> Self {
         Self(offset_ns << ticks.offset_shift | status as u32)
     }
 
+    /// Returns the arrival time, relative to the start of the tick.
     #[inline]
     pub const fn offset_ns(self, ticks: &Ticks) -> u32 {
         self.0 >> ticks.offset_shift
     }
 
+    /// Returns whether the status is [`Status::Ok`].
     #[inline]
     pub const fn is_ok(self) -> bool {
         self.0.is_multiple_of(8)
     }
 
+    /// Returns the status of the response.
     #[inline]
     pub const fn status(self) -> Status {
         match self.0 & 7 {
@@ -187,27 +220,32 @@ impl ArrivalOrder {
     }
 }
 
-/// A heartbeat: the state of a server at a quantum boundary.
+/// The state of a server at a quantum boundary, as it is reported to the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Report {
+    /// The server that this heartbeat describes.
     pub server: u32,
-    /// Larger for newer reports of a server, also after restarts: the quantum of sending.
+    /// The version, which is higher for newer heartbeats of the same server, even across restarts.
+    /// It is the quantum in which the heartbeat was sent.
     pub version: u32,
-    /// When it was sent [quanta]. At least 1.
+    /// The timestamp of the heartbeat, in quanta. It is at least 1.
     pub sent_quantum: u32,
-    /// Requests in service and waiting, saturating.
+    /// The number of requests in service or queued. It saturates at `u16::MAX`.
     pub load: u16,
-    /// Of those, in service.
+    /// The number of requests in service.
     pub active: u16,
-    /// Service slots.
+    /// The number of requests that the server can serve concurrently.
     pub capacity: u16,
+    /// Whether the server accepts new requests.
     pub stage: Stage,
-    /// Mean time in system of its completions [ns]; 0 before the first.
+    /// The mean time that completed requests spent at the server, including queueing. It is 0 until
+    /// the first completion.
     pub latency_ns: f32,
 }
 
 impl Report {
-    /// A total order of different reports, for the case that the order of merging matters.
+    /// Returns a key that totally orders heartbeats. It makes merging deterministic when two
+    /// heartbeats have the same version but different contents.
     pub fn order(&self) -> (u32, u32, u32, [u16; 3], Stage, u32) {
         let values = [self.load, self.active, self.capacity];
         let latency = self.latency_ns.to_bits();
@@ -222,25 +260,29 @@ impl Report {
     }
 }
 
-/// Whether a server accepts requests, as it says.
+/// Whether a server announces that it accepts new requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
+    /// The server accepts requests.
     #[default]
     Serving,
-    /// It finishes its requests and accepts none for now.
+    /// The server finishes its requests and temporarily accepts no new ones.
     Draining,
-    /// It finishes its requests and leaves for good.
+    /// The server finishes its requests and then leaves the fleet permanently.
     Leaving,
 }
 
+/// The messages in transit from the nodes of one task to the servers.
 #[derive(Debug, Default)]
 pub struct Dispatches {
+    /// The messages for each server shard, by tick of arrival.
     pub by_shard: Vec<Wheel<Dispatch>>,
-    /// Servers in every shard but the last.
+    /// The number of servers in each shard. The last shard may have fewer.
     pub shard_size: u32,
 }
 
 impl Dispatches {
+    /// Queues a message that arrives in `tick`.
     #[inline(always)]
     pub fn push(&mut self, tick: u64, dispatch: Dispatch) {
         let shard = if self.by_shard.len() == 1 {
@@ -251,7 +293,7 @@ impl Dispatches {
         self.by_shard[shard as usize].push(tick, dispatch);
     }
 
-    /// Attempts on their way.
+    /// Returns the attempts in transit, without other messages.
     pub fn pending(&self) -> impl Iterator<Item = &Dispatch> {
         self.by_shard
             .iter()
@@ -260,14 +302,18 @@ impl Dispatches {
     }
 }
 
-/// Messages by tick, or quantum, of arrival.
+/// A queue of messages by time of arrival. The owner decides whether time is counted in ticks or in
+/// quanta.
 #[derive(Debug)]
 pub struct Mailbox<T> {
+    /// The messages that arrive later.
     pub pending: Wheel<T>,
+    /// The messages that arrive in the current tick.
     pub due: Vec<T>,
 }
 
 impl<T: Copy + Default> Mailbox<T> {
+    /// Creates an empty mailbox that is optimized for delays of up to `horizon` ticks.
     pub fn new(horizon: u64) -> Self {
         Self {
             pending: Wheel::new(horizon),
@@ -275,7 +321,8 @@ impl<T: Copy + Default> Mailbox<T> {
         }
     }
 
-    /// Starts a tick: what is pushed from now on arrives later.
+    /// Starts `tick`: moves its messages to [`Self::due`] and sorts them by `order`. Messages that
+    /// are pushed afterward must arrive in a later tick.
     pub fn open<K: Ord>(&mut self, tick: u64, order: impl Fn(&T) -> K) {
         self.receive(tick);
         if self.due.len() > 1 {
@@ -283,7 +330,7 @@ impl<T: Copy + Default> Mailbox<T> {
         }
     }
 
-    /// The same in no order.
+    /// Moves the messages of `tick` to [`Self::due`] without sorting them.
     fn receive(&mut self, tick: u64) {
         self.due.clear();
         self.pending.take(tick, &mut self.due);
@@ -291,80 +338,88 @@ impl<T: Copy + Default> Mailbox<T> {
     }
 }
 
-/// What a server knows of a good response.
+/// The server-side timing of a successful attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServiceTime {
-    /// Inside the measurement window.
+    /// The part of the service time that lies in the measurement window.
     pub service_ns: Nanos,
-    /// Since the first token, where servers count tokens.
+    /// The time from the first token to the last one. It is 0 unless the server is an LLM server.
     pub writing_ns: Nanos,
 }
 
-/// A response carries a shorter service time itself [ns].
-const CARRIED_NS: Nanos = 1 << 31;
+/// Service times below this limit fit into the upper half of [`Response::request`] without
+/// colliding with its reserved values.
+const INLINE_SERVICE_LIMIT_NS: Nanos = 1 << 31;
 
-/// Other service times, by node and attempt.
+/// A side table for the [`ServiceTime`]s that do not fit into their [`Response`], keyed by node and
+/// attempt number.
 #[derive(Debug)]
 pub struct ServiceTimes {
-    mail: Mailbox<((u32, u32), ServiceTime)>,
-    /// Those of the present tick in order. Most ticks need none.
+    mailbox: Mailbox<((u32, u32), ServiceTime)>,
+    /// The entries of the current tick, sorted on first use. Most ticks have no lookup.
     sorted: OnceLock<Vec<((u32, u32), ServiceTime)>>,
 }
 
 impl ServiceTimes {
+    /// Creates an empty table that is optimized for delays of up to `horizon` ticks.
     pub fn new(horizon: u64) -> Self {
         Self {
-            mail: Mailbox::new(horizon),
+            mailbox: Mailbox::new(horizon),
             sorted: OnceLock::new(),
         }
     }
 
+    /// Returns the service time of an attempt whose response arrives in the current tick.
     fn of(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
-        let Self { mail, sorted } = self;
-        if let Some(found) = mail
+        let Self { mailbox, sorted } = self;
+        if let Some(entry) = mailbox
             .pending
             .present()
             .iter()
-            .find(|own| own.0 == (node, attempt))
+            .find(|entry| entry.0 == (node, attempt))
         {
-            return Some(found.1);
+            return Some(entry.1);
         }
         let sorted = sorted.get_or_init(|| {
-            let mut due = mail.due.clone();
+            let mut due = mailbox.due.clone();
             due.sort_unstable();
             due
         });
-        let found = sorted.binary_search_by_key(&(node, attempt), |&(name, _)| name);
-        found.ok().map(|place| sorted[place].1)
+        let index = sorted.binary_search_by_key(&(node, attempt), |&(key, _)| key);
+        index.ok().map(|index| sorted[index].1)
     }
 }
 
-/// The messages to one node, of some that are sorted by node.
-pub fn to_node<T>(sorted: &[T], node: u32, of: impl Fn(&T) -> u32) -> &[T] {
-    let rest = &sorted[sorted.partition_point(|message| of(message) < node)..];
-    &rest[..rest.partition_point(|message| of(message) == node)]
+/// Returns the messages for `node` from a slice that is sorted by node. `node_of` returns the
+/// receiver of a message.
+pub fn to_node<T>(sorted: &[T], node: u32, node_of: impl Fn(&T) -> u32) -> &[T] {
+    let rest = &sorted[sorted.partition_point(|message| node_of(message) < node)..];
+    &rest[..rest.partition_point(|message| node_of(message) == node)]
 }
 
-/// What the servers of a shard send to load balancers besides heartbeats.
+/// The responses and load signals in transit from the servers of one shard to the nodes.
 #[derive(Component, Debug)]
 pub struct Responses {
-    answers: Inbox<Response>,
-    /// If needed.
+    inbox: Inbox<Response>,
+    /// Service times that do not fit into their response. `None` if the run records no service
+    /// times.
     pub services: Option<ServiceTimes>,
-    /// Load signals, if needed.
+    /// Load signals. `None` if the policy uses none.
     pub notes: Option<Inbox<SignalMessage>>,
 }
 
-/// Messages to load balancers, by tick of arrival.
+/// A queue of messages to nodes, which sorts the messages of each tick by node and arrival time.
 #[derive(Debug)]
 pub struct Inbox<T> {
     pending: Wheel<T>,
-    /// Those of the present tick.
+    /// The messages that arrive in the current tick.
     due: Sorter<T>,
     nodes: u32,
 }
 
 impl<T: Copy + Default> Inbox<T> {
+    /// Creates an empty inbox for `nodes` nodes that is optimized for delays of up to `horizon`
+    /// ticks.
     pub fn new(nodes: u32, horizon: u64) -> Self {
         Self {
             pending: Wheel::new(horizon),
@@ -373,7 +428,10 @@ impl<T: Copy + Default> Inbox<T> {
         }
     }
 
-    /// Starts a tick: sorts what arrives in it by `less`. `key`: the node, then the offset from the highest of 32 bits on.
+    /// Starts `tick` and sorts its messages by `less`.
+    ///
+    /// `key` must return the node in the upper 32 bits and the arrival offset, shifted to the top,
+    /// in the lower 32 bits.
     #[inline]
     fn open(&mut self, tick: u64, key: impl Fn(&T) -> u64, less: impl Fn(&T, &T) -> bool) {
         let Self {
@@ -406,55 +464,60 @@ impl<T: Copy + Default> Inbox<T> {
 }
 
 impl Responses {
+    /// Creates an empty queue for `nodes` nodes that is optimized for delays of up to `horizon`
+    /// ticks.
     pub fn new(nodes: u32, horizon: u64) -> Self {
         Self {
-            answers: Inbox::new(nodes, horizon),
+            inbox: Inbox::new(nodes, horizon),
             services: None,
             notes: None,
         }
     }
 
-    /// Starts a tick: sorts what arrives in it by node and time.
+    /// Starts `tick` and sorts the messages that arrive in it by node and time.
     pub fn open(&mut self, ticks: &Ticks, tick: u64) {
         let Self {
-            answers,
+            inbox,
             services,
             notes,
         } = self;
-        answers.open(tick, Response::key, Response::precedes);
+        inbox.open(tick, Response::key, Response::precedes);
         if let Some(notes) = notes {
-            let offset = |note: &SignalMessage| note.offset_ns << ticks.offset_shift;
-            let key = |note: &SignalMessage| u64::from(note.node) << 32 | u64::from(offset(note));
+            let offset = |signal: &SignalMessage| signal.offset_ns << ticks.offset_shift;
+            let key = |signal: &SignalMessage| u64::from(signal.node) << 32 | u64::from(offset(signal));
             notes.open(tick, key, |a, b| a.order() < b.order());
         }
-        if let Some(ServiceTimes { mail, sorted }) = services {
-            mail.receive(tick);
+        if let Some(ServiceTimes { mailbox, sorted }) = services {
+            mailbox.receive(tick);
             sorted.take();
         }
     }
 
-    /// The same for somebody who takes responses one by one.
+    /// Starts `tick` for the event loop, which reads responses with [`Self::peek`] and
+    /// [`Self::pop`].
     #[inline]
     pub fn open_for_single(&mut self, tick: u64) {
-        self.answers.pending.open(tick);
+        self.inbox.pending.open(tick);
         self.services
             .iter_mut()
-            .for_each(|services| services.mail.pending.open(tick));
+            .for_each(|services| services.mailbox.pending.open(tick));
     }
 
-    /// The next response of that tick.
+    /// Returns the earliest remaining response of the tick that [`Self::open_for_event_loop`]
+    /// started.
     #[inline]
     pub fn first(&mut self) -> Option<&Response> {
-        let order = |own: &Response| u64::from(own.moment.0) << 32 | u64::from(own.attempt);
-        self.answers.pending.first(|a, b| order(a) < order(b))
+        let order = |response: &Response| u64::from(response.moment.0) << 32 | u64::from(response.attempt);
+        self.inbox.pending.first(|a, b| order(a) < order(b))
     }
 
+    /// Removes and returns the response that [`Self::peek`] has just returned.
     #[inline]
     pub fn take_first(&mut self) -> Response {
-        self.answers.pending.take_first()
+        self.inbox.pending.take_first()
     }
 
-    /// Answers a message. `at_ns`: of the arrival.
+    /// Queues a response to the message `to`. It reaches the node at `at_ns`.
     #[inline(always)]
     pub fn push(&mut self, ticks: &Ticks, to: &Dispatch, at_ns: Nanos, status: Status) {
         let Dispatch {
@@ -466,7 +529,7 @@ impl Responses {
         } = *to;
         let (tick, offset_ns) = ticks.split(at_ns);
         let moment = ArrivalOrder::new(ticks, offset_ns, status);
-        self.answers.pending.push(
+        self.inbox.pending.push(
             tick,
             Response {
                 node,
@@ -478,12 +541,15 @@ impl Responses {
         );
     }
 
-    /// Responses on their way.
+    /// Returns the responses in transit.
     pub fn pending(&self) -> impl Iterator<Item = &Response> {
-        self.answers.pending.iter()
+        self.inbox.pending.iter()
     }
 
-    /// The same for an attempt that was served. Its service time goes with it, if needed: mostly beside the slot of the request.
+    /// Queues the response to an attempt that was served. It reaches the node at `at_ns`.
+    ///
+    /// If the run records service times, `time` travels with the response: in the upper half of
+    /// [`Response::request`] if it fits, and otherwise in [`ServiceTimes`].
     #[inline(always)]
     pub fn push_served(
         &mut self,
@@ -494,12 +560,12 @@ impl Responses {
     ) {
         let mut request = to.request;
         if let Some(services) = &mut self.services {
-            if time.service_ns < CARRIED_NS && time.writing_ns == 0 {
+            if time.service_ns < INLINE_SERVICE_LIMIT_NS && time.writing_ns == 0 {
                 request |= time.service_ns << 32;
             } else {
                 std::hint::cold_path();
                 services
-                    .mail
+                    .mailbox
                     .pending
                     .push(ticks.tick_of(at_ns), ((to.node, to.attempt), time));
             }
@@ -507,16 +573,19 @@ impl Responses {
         self.push(ticks, &Dispatch { request, ..*to }, at_ns, status);
     }
 
-    pub fn push_note(&mut self, ticks: &Ticks, at_ns: Nanos, note: SignalMessage) {
+    /// Queues a load signal that reaches its node at `at_ns`. Does nothing if the policy uses no
+    /// signals.
+    pub fn push_note(&mut self, ticks: &Ticks, at_ns: Nanos, signal: SignalMessage) {
         let (tick, offset_ns) = ticks.split(at_ns);
         if let Some(notes) = &mut self.notes {
             notes
                 .pending
-                .push(tick, SignalMessage { offset_ns, ..note });
+                .push(tick, SignalMessage { offset_ns, ..signal });
         }
     }
 
-    /// Of a response of the present tick, if it carries it or it is recorded here.
+    /// Returns the service time of a response of the current tick. Returns `None` if the time is
+    /// neither in the response nor in this shard's table.
     pub fn service_time(&self, response: &Response) -> Option<ServiceTime> {
         match response.request >> 32 {
             0 => self.services.as_ref()?.of(response.node, response.attempt),
@@ -527,41 +596,42 @@ impl Responses {
         }
     }
 
+    /// Returns the load signals that reach `node` in the current tick, in order.
     pub fn notes_to(&self, node: u32) -> &[SignalMessage] {
         self.notes.as_ref().map_or(&[], |notes| {
-            to_node(notes.due.sorted(), node, |note| note.node)
+            to_node(notes.due.sorted(), node, |signal| signal.node)
         })
     }
 
-    /// Responses of the present tick to one node, in order.
+    /// Returns the responses that reach `node` in the current tick, in order.
     pub fn to_node(&self, node: u32) -> &[Response] {
-        to_node(self.answers.due.sorted(), node, |response| response.node)
+        to_node(self.inbox.due.sorted(), node, |response| response.node)
     }
 
-    /// Visits the load balancers of what arrives in the present tick.
+    /// Calls `visit` with the receiving node of each response and signal of the current tick.
     #[inline]
     pub fn for_receivers(&self, mut visit: impl FnMut(u32)) {
-        self.answers
+        self.inbox
             .due
             .sorted()
             .iter()
-            .for_each(|answer| visit(answer.node));
+            .for_each(|response| visit(response.node));
         if let Some(notes) = &self.notes {
-            notes.due.sorted().iter().for_each(|note| visit(note.node));
+            notes.due.sorted().iter().for_each(|signal| visit(signal.node));
         }
     }
 
-    /// The next tick in which a response or a note arrives.
+    /// Returns the next tick in which a response or a load signal arrives.
     pub fn next_due(&self) -> Option<u64> {
-        let note = self
+        let next_signal = self
             .notes
             .as_ref()
             .and_then(|notes| notes.pending.next_due());
-        self.answers
+        self.inbox
             .pending
             .next_due()
             .into_iter()
-            .chain(note)
+            .chain(next_signal)
             .min()
     }
 }

@@ -1,10 +1,16 @@
-//! Clients in a closed loop: each sends a request, waits until it ends, thinks, and sends the next. So few requests meet slow
-//! times, and latencies are optimistic ("coordinated omission", G. Tene). The open loop measures what users experience.
+//! Closed-loop clients: each sends a request, waits for its outcome, pauses for a think time, and
+//! sends the next.
 //!
-//! Clients are divided among the nodes as requests are: client `c` starts at node `c mod n`, where all get the same. It has its own random stream, so it does the same under every policy.
+//! Such clients send fewer requests while the fleet is slow, so the measured latencies are
+//! optimistic ("coordinated omission", G. Tene). Open-loop arrivals do not have this bias.
 //!
-//! **While its node is down**, a client sends at most once per quantum. Its requests are lost until the crash is noticed
-//! (`nodes.failover_delay`). Then, or when the node leaves, it moves to another node with its next request, and stays there.
+//! Clients are divided among the nodes in the same proportions as requests. With an even split over
+//! `n` nodes, client `c` starts at node `c mod n`. Each client has its own random stream, so it
+//! draws the same requests under every policy.
+//!
+//! While its node is down, a client sends at most one request per quantum. These requests are lost
+//! until the crash is noticed (`nodes.failover_delay`). After that, or once the node has left, the
+//! client moves to another node with its next request and stays there.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -20,22 +26,26 @@ use crate::model::key_popularity::KeySampler;
 use super::sessions::OpenSession;
 use super::traffic::Arrival;
 
-/// Sessions of clients in a closed loop have numbers from here on.
-const OF_CLIENT: u32 = 1 << 31;
+/// The session number of client 0. It keeps the sessions of closed-loop clients apart from those of
+/// open-loop arrivals.
+const FIRST_CLIENT_SESSION: u32 = 1 << 31;
 
+/// The closed-loop clients that currently use one node.
 #[derive(Clone, Debug)]
 pub struct Clients {
     kinds: Vec<KindSetup>,
     keys: Option<KeySampler>,
     sessions: Option<SessionsConfig>,
-    /// When each sends its next request [ns], and its number. Those that wait for a response are not here.
+    /// The time of the next request and the client's number, for each client that is not waiting
+    /// for a response.
     thinking: BinaryHeap<Reverse<(Nanos, u32)>>,
-    all: BTreeMap<u32, Client>,
+    by_number: BTreeMap<u32, Client>,
+    /// Whether the node is up.
     pub is_up: bool,
     quantum_ns: Nanos,
 }
 
-/// What a client takes along to another node.
+/// The state of one client, which moves with the client to another node.
 #[derive(Clone, Debug)]
 pub struct Client {
     stream: Stream,
@@ -43,6 +53,8 @@ pub struct Client {
 }
 
 impl Clients {
+    /// Creates the clients that start at `node`. Returns `None` if the workload has no closed-loop
+    /// clients.
     pub fn new(setup: &Setup, node: NodeId, is_up: bool) -> Option<Self> {
         let count = setup
             .kinds
@@ -54,57 +66,60 @@ impl Clients {
             keys: setup.keys,
             sessions: setup.workload.sessions,
             thinking: BinaryHeap::new(),
-            all: BTreeMap::new(),
+            by_number: BTreeMap::new(),
             is_up,
             quantum_ns: setup.ticks.quantum_ns,
         };
         for client in setup.split.numbers_of(node.0, count) {
             let stream = stream(setup.seed, setup.replication, Purpose::Client, client);
-            let session = OpenSession::new(OF_CLIENT + client);
-            clients.all.insert(client, Client { stream, session });
+            let session = OpenSession::new(FIRST_CLIENT_SESSION + client);
+            clients.by_number.insert(client, Client { stream, session });
             clients.think(client, 0);
         }
         Some(clients)
     }
 
-    /// A client thinks from `at_ns` on.
+    /// Starts a think time at `at_ns` and schedules the client's next request. Does nothing if the
+    /// client has moved to another node.
     pub fn think(&mut self, client: u32, at_ns: Nanos) {
-        let Some(Client { stream, .. }) = self.all.get_mut(&client) else {
+        let Some(Client { stream, .. }) = self.by_number.get_mut(&client) else {
             return;
         };
-        let own = self.kinds.iter().find(|kind| client < kind.clients_end);
-        let think = own
-            .and_then(|own| own.think.as_ref())
+        let kind = self.kinds.iter().find(|kind| client < kind.clients_end);
+        let think = kind
+            .and_then(|kind| kind.think.as_ref())
             .expect("each client is of a kind");
-        let thought = think.sample_ns(stream.next_u64());
-        let thought_ns = rounded(thought).unwrap_or(thought as Nanos).max(1);
-        let mut next_ns = at_ns.saturating_add(thought_ns);
+        let sampled_ns = think.sample_ns(stream.next_u64());
+        let think_ns = rounded(sampled_ns).unwrap_or(sampled_ns as Nanos).max(1);
+        let mut next_ns = at_ns.saturating_add(think_ns);
         if !self.is_up {
             next_ns = next_ns.max((at_ns / self.quantum_ns + 1) * self.quantum_ns);
         }
         self.thinking.push(Reverse((next_ns, client)));
     }
 
-    /// When the next request is sent [ns]; `Nanos::MAX`: never.
+    /// Returns the time of the next request, or `Nanos::MAX` if none is scheduled.
     pub fn next_ns(&self) -> Nanos {
         self.next().map_or(Nanos::MAX, |(at_ns, _)| at_ns)
     }
 
+    /// Returns the time and the client of the next request.
     pub fn next(&self) -> Option<(Nanos, u32)> {
         self.thinking.peek().map(|Reverse(next)| *next)
     }
 
+    /// Removes the next request from the schedule, and returns its time and its client.
     pub fn take(&mut self) -> Option<(Nanos, u32)> {
         self.thinking.pop().map(|Reverse(next)| next)
     }
 
-    /// The next request of a client.
+    /// Draws the request that `client` sends at `at_ns`.
     pub fn ask(&mut self, client: u32, at_ns: Nanos) -> Arrival {
         let mut request = Arrival {
             at_ns,
             ..Arrival::default()
         };
-        let Some(Client { stream, session }) = self.all.get_mut(&client) else {
+        let Some(Client { stream, session }) = self.by_number.get_mut(&client) else {
             return request;
         };
         request.demand = stream.next_u64();
@@ -115,13 +130,14 @@ impl Clients {
         request
     }
 
+    /// Removes a client that moves to another node, and returns its state.
     pub fn release(&mut self, client: u32) -> Option<Client> {
-        self.all.remove(&client)
+        self.by_number.remove(&client)
     }
 
-    /// A client comes from another node, and sends at `at_ns`.
+    /// Adds a client from another node and schedules its next request for `at_ns`.
     pub fn adopt(&mut self, number: u32, client: Client, at_ns: Nanos) {
-        self.all.insert(number, client);
+        self.by_number.insert(number, client);
         self.thinking.push(Reverse((at_ns, number)));
     }
 }

@@ -1,11 +1,14 @@
-//! Connections that last ([`ConnectionsConfig`]): the policy selects a server when a connection is opened, and the requests
-//! of that connection follow it.
+//! The connections from a node to the servers. There are two models.
 //!
-//! A node stands for a machine whose clients keep some connections open. A connection carries any number of requests at a time,
-//! as in HTTP/2, so nothing else closes it: not a timeout, nor what the node knows about the server. Whether it still stands is
-//! looked up when a request needs it.
+//! **Persistent connections** ([`ConnectionsConfig`]). The policy selects a server when a
+//! connection is opened, and all requests on that connection go to that server. The node represents
+//! a machine whose clients keep a fixed number of connections open. As in HTTP/2, a connection
+//! carries any number of concurrent requests, so it stays open when a request times out or the node
+//! marks the server as down. Whether a connection is still open is evaluated when a request needs
+//! it.
 //!
-//! Otherwise connections matter only where they cost a handshake. Then the node has a pool for each server, as in HTTP/1.
+//! **Connection pools.** Without persistent connections, connections matter only if a handshake
+//! costs time. The node then keeps a pool of idle connections for each server, as in HTTP/1.
 
 use std::ops::Range;
 
@@ -16,38 +19,42 @@ use crate::base::time::Nanos;
 use crate::config::ConnectionsConfig;
 use crate::config::setup::Setup;
 
+/// The persistent connections or the connection pools of one node.
 #[derive(Clone, Debug)]
 pub struct Connections {
-    /// `None`: there are pools.
+    /// The settings of persistent connections, or `None` if the node uses pools.
     config: Option<ConnectionsConfig>,
     stream: Stream,
     all: Vec<Connection>,
-    /// Connections in the pool of each server that carry no attempt.
+    /// The number of idle connections in the pool of each server.
     idle: Vec<u32>,
-    /// Faults `reconnect` that have happened.
+    /// The number of `reconnect` faults that have been applied.
     reconnects: usize,
-    /// Connections whose clients have not come back since.
-    away: Range<u32>,
+    /// The connections whose clients have not reconnected since the last `reconnect` fault.
+    disconnected: Range<u32>,
 }
 
+/// A persistent connection.
 #[derive(Clone, Copy, Debug)]
 struct Connection {
     server: ServerId,
-    /// When it ends by age or with its server [ns]; 0: it was found closed.
+    /// When the connection closes, because of its maximum age or because of its server. It is 0 if
+    /// the connection is known to be closed.
     ends_ns: Nanos,
-    /// When the attempt was sent that pays for its handshake [ns].
+    /// The send time of the attempt that performs the handshake, if there is one.
     handshake_ns: Option<Nanos>,
     was_used: bool,
 }
 
-/// Whether an attempt opens its connection.
+/// Whether an attempt opens a new connection, and whether that costs a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// An earlier attempt has done it.
+    /// The attempt reuses an open connection.
     None,
-    /// There is no handshake, or it is used for the first time and stands for one that is older than
-    /// the run.
+    /// The attempt opens a connection at no cost. Either the scenario has no handshakes, or this is
+    /// the first use of a persistent connection, which is assumed to predate the run.
     Free,
+    /// The attempt opens a connection and pays for the handshake.
     Paid,
 }
 
@@ -59,10 +66,10 @@ const CLOSED: Connection = Connection {
 };
 
 impl Connections {
-    /// `None`: they do not matter.
+    /// Returns `None` if the scenario has neither persistent connections nor handshakes.
     pub fn new(setup: &Setup, node: NodeId) -> Option<Self> {
         let config = setup.workload.attempts.connections;
-        let (lasting, pools) = config.map_or((0, setup.servers), |config| (config.per_node, 0));
+        let (persistent, pools) = config.map_or((0, setup.servers), |config| (config.per_node, 0));
         (config.is_some() || setup.has_handshakes()).then(|| Self {
             config,
             stream: setup.node_stream(Purpose::Connections, node),
@@ -71,38 +78,40 @@ impl Connections {
                     was_used: false,
                     ..CLOSED
                 };
-                lasting as usize
+                persistent as usize
             ],
             idle: vec![0; pools as usize],
             reconnects: 0,
-            away: 0..0,
+            disconnected: 0..0,
         })
     }
 
-    /// The connection of a new request: always the same for a session.
+    /// Returns the index of the persistent connection for a new request. A session always gets the
+    /// same one. Returns 0 if the node uses pools.
     pub fn draw(&mut self, setup: &Setup, session: Option<u32>, at_ns: Nanos) -> u32 {
         let per_node = self.all.len() as u32;
         while setup
             .plan
             .reconnects
             .get(self.reconnects)
-            .is_some_and(|own| own.at_ns <= at_ns)
+            .is_some_and(|reconnect| reconnect.at_ns <= at_ns)
         {
             self.reconnects += 1;
             self.reset();
-            self.away = 0..per_node;
+            self.disconnected = 0..per_node;
         }
         match session {
             _ if per_node == 0 => 0,
             Some(number) => number % per_node,
             None => self
-                .away
+                .disconnected
                 .next()
                 .unwrap_or_else(|| below(&mut self.stream, per_node)),
         }
     }
 
-    /// The server of a connection that stands.
+    /// Returns the server of a persistent connection, or `None` if the connection is closed at
+    /// `at_ns`.
     pub fn server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
         let Connection {
             server, ends_ns, ..
@@ -110,7 +119,8 @@ impl Connections {
         (at_ns < ends_ns).then_some(server)
     }
 
-    /// A connection carries an attempt: this one of those that last, or any of a pool.
+    /// Acquires a connection for an attempt to `server`, and opens it if necessary. `connection` is
+    /// the index of a persistent connection, and is ignored if the node uses pools.
     pub fn send(
         &mut self,
         setup: &Setup,
@@ -132,8 +142,8 @@ impl Connections {
         let Some(closed) = closed.map(|closed| &mut self.all[closed as usize]) else {
             return Opening::None;
         };
-        let oldest_ns = max_age_ns.map_or(Nanos::MAX, |ns| at_ns.saturating_add(ns));
-        let ends_ns = oldest_ns.min(setup.plan.next_goodbye_ns(server.0, at_ns));
+        let expires_ns = max_age_ns.map_or(Nanos::MAX, |ns| at_ns.saturating_add(ns));
+        let ends_ns = expires_ns.min(setup.plan.next_goodbye_ns(server.0, at_ns));
         let handshake_ns = (closed.was_used && setup.has_handshakes()).then_some(at_ns);
         *closed = Connection {
             server,
@@ -148,26 +158,28 @@ impl Connections {
         }
     }
 
-    /// The connection of an attempt returns to its pool.
+    /// Returns a connection to the pool of `server` after a response.
     pub fn answered(&mut self, server: ServerId) {
         if let Some(idle) = self.idle.get_mut(server.0 as usize) {
             *idle += 1;
         }
     }
 
-    /// A client that gives up during the handshake has no connection.
+    /// Closes a persistent connection if the abandoned attempt that was sent at `sent_ns` was
+    /// performing its handshake.
     pub fn give_up(&mut self, connection: u32, sent_ns: Nanos) {
-        let own = self.all.get_mut(connection as usize);
-        if let Some(own) = own.filter(|own| own.handshake_ns == Some(sent_ns)) {
-            *own = CLOSED;
+        let entry = self.all.get_mut(connection as usize);
+        if let Some(entry) = entry.filter(|entry| entry.handshake_ns == Some(sent_ns)) {
+            *entry = CLOSED;
         }
     }
 
-    /// The connections to a server are found closed.
+    /// Closes all connections to `server` immediately.
     pub fn lose(&mut self, server: ServerId) {
         self.end(server, 0);
     }
 
+    /// Closes the persistent connections to `server` no later than `at_ns`, and empties its pool.
     fn end(&mut self, server: ServerId, at_ns: Nanos) {
         for ended in self
             .all
@@ -181,17 +193,19 @@ impl Connections {
         }
     }
 
-    /// Servers have gone down or come up: either way it is another process, and its machine says so.
+    /// Closes the connections to the servers that went down or came up in this control step. In
+    /// both cases the old process is gone, and the host's reset reaches the node after half a round
+    /// trip.
     pub fn follow(&mut self, now: &Now<'_>, node: u32) {
-        let told_ns = now.ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
+        let reset_ns = now.ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
         for &(server, _) in &now.truth.changed {
             if now.ends_connections(node, server) {
-                self.end(server, told_ns);
+                self.end(server, reset_ns);
             }
         }
     }
 
-    /// All are closed.
+    /// Closes all connections.
     pub fn reset(&mut self) {
         self.all.fill(CLOSED);
         self.idle.fill(0);
@@ -204,21 +218,21 @@ mod tests {
     use crate::tests::fleet;
 
     #[test]
-    fn a_refusal_ends_the_connections_to_its_server_that_were_open() {
+    fn losing_a_server_closes_only_the_connections_to_that_server() {
         let scenario = fleet("workload.connections = { per_node = 4 }");
         let setup = Setup::new(&scenario, 0, 0);
-        let mut all = Connections::new(&setup, NodeId(0)).expect("they last");
-        let [one, other] = [ServerId(0), ServerId(1)];
-        for (connection, server) in [(0, one), (1, other), (2, one)] {
+        let mut connections = Connections::new(&setup, NodeId(0)).expect("connections are configured");
+        let [lost, other] = [ServerId(0), ServerId(1)];
+        for (connection, server) in [(0, lost), (1, other), (2, lost)] {
             assert_ne!(
-                all.send(&setup, Some(connection), server, 10),
+                connections.send(&setup, Some(connection), server, 10),
                 Opening::None
             );
         }
-        all.lose(one);
-        assert_ne!(all.send(&setup, Some(0), one, 15), Opening::None);
-        assert_eq!(all.send(&setup, Some(1), other, 15), Opening::None);
-        let servers = [0, 1, 2, 3].map(|connection| all.server(connection, 15));
-        assert_eq!(servers, [Some(one), Some(other), None, None]);
+        connections.lose(lost);
+        assert_ne!(connections.send(&setup, Some(0), lost, 15), Opening::None);
+        assert_eq!(connections.send(&setup, Some(1), other, 15), Opening::None);
+        let servers = [0, 1, 2, 3].map(|connection| connections.server(connection, 15));
+        assert_eq!(servers, [Some(lost), Some(other), None, None]);
     }
 }

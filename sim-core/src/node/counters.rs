@@ -1,4 +1,5 @@
-//! What load balancers count, and the buffers of the tasks that simulate them.
+//! The counters of each node, and the scratch buffers and histograms that the nodes of one task
+//! share.
 
 use std::ops::{Deref, DerefMut, Range};
 
@@ -15,12 +16,20 @@ use crate::messages::{Dispatches, Response};
 use crate::model::result::{Counts, KindResult, LoggedRequest, NodeResult, Outcome, RunResult};
 use crate::model::session::Session;
 
-/// Pairs are: requests that arrived outside the measurement window, and in it.
+/// The index of the measured requests in the arrays of [`NodeCounters`] and [`WorkerBuffers`].
+pub const MEASURED: usize = 1;
+
+/// The request counts and other metrics of one node.
+///
+/// The arrays are indexed by `usize::from(is_measured)`: index 0 is for requests that arrived
+/// outside the measurement window, and [`MEASURED`] is for those that arrived in it.
 #[derive(Component, Clone, Debug, Default)]
 pub struct NodeCounters {
+    /// The number of arrivals and of each outcome.
     pub counts: [Counts; 2],
-    /// Of the same requests, if they have a latency: see [`Outcome::has_latency`] [ns].
+    /// The sum of the latencies of the requests whose outcome has one ([`Outcome::has_latency`]).
     pub latency_sum_ns: [u128; 2],
+    /// All other metrics of the node. They are also reachable through `Deref`.
     pub result: NodeResult,
 }
 
@@ -39,32 +48,36 @@ impl DerefMut for NodeCounters {
 }
 
 impl NodeCounters {
-    /// Whether every measured request has ended.
+    /// Returns whether every measured request has ended.
     pub fn is_done(&self) -> bool {
-        self.counts[1].is_conserved()
+        self.counts[MEASURED].is_conserved()
     }
 
+    /// Counts a request that arrives at `at_ns`.
     #[inline]
     pub fn arrive(&mut self, setup: &Setup, at_ns: Nanos) {
         self.counts[usize::from(setup.window().contains(&at_ns))].arrived += 1;
     }
 
+    /// Counts the outcome of a request without recording a latency. `measured` says whether the
+    /// request arrived in the measurement window.
     #[inline]
     pub const fn end(&mut self, measured: bool, outcome: Outcome) {
         self.counts[measured as usize].by_outcome[outcome as usize] += 1;
     }
 
-    /// Ends all that have arrived and not ended; returns how many.
+    /// Assigns `outcome` to all requests that are still open, and returns their number.
     pub fn end_all(&mut self, outcome: Outcome) -> u64 {
         let end = |counts: &mut Counts| {
-            let left = counts.arrived - counts.by_outcome.iter().sum::<u64>();
-            counts.by_outcome[outcome as usize] += left;
-            left
+            let open = counts.arrived - counts.by_outcome.iter().sum::<u64>();
+            counts.by_outcome[outcome as usize] += open;
+            open
         };
         self.counts.iter_mut().map(end).sum()
     }
 
-    /// The same, with the latency for `worker` if the outcome has one.
+    /// Counts the outcome of a request. If the outcome has a latency, also records `latency_ns` in
+    /// the histograms of `worker`.
     #[inline]
     pub fn end_after(
         &mut self,
@@ -84,39 +97,48 @@ impl NodeCounters {
     }
 }
 
-/// Buffers of a task that simulates several nodes. It has the latency tables, because one per node would not fit into the
-/// cache.
+/// The buffers of one task, shared by all nodes that the task processes.
+///
+/// The latency histograms are here because one set per node would not fit into the CPU cache.
 #[derive(Debug, Default)]
 pub struct WorkerBuffers {
+    /// The latencies of unmeasured requests at index 0, and of measured requests at [`MEASURED`].
     pub latency: [LatencyTable; 2],
-    /// Latencies since the start of the run.
+    /// A coarse histogram of all latencies since the start of the run, for time series and frames.
     pub recent: RecentTable,
+    /// Scratch space for merging the responses of several shards.
     pub sorter: Sorter<Response>,
+    /// Scratch space for the arrivals of one node in one tick.
     pub arrivals: Vec<Arrival>,
-    /// The selected server of each arrival.
+    /// Scratch space for the server that the fast path selected for each arrival.
     pub chosen: Vec<u32>,
+    /// Scratch space for the servers that the policy wants to probe.
     pub asked: Vec<ServerId>,
+    /// The token metrics of LLM requests.
     pub tokens: TokenTimes,
+    /// The metrics of each request kind.
     pub kinds: KindCounters,
-    /// Events in the present tick.
+    /// The number of request events in the current tick.
     pub events: u64,
-    /// Health rules have something to do on the next quantum boundary.
+    /// Whether a node has left work for the control schedule on the next quantum boundary.
     pub has_news: bool,
-    /// Requests that have ended, if somebody wants to know.
+    /// The requests that have ended. `None` unless the caller asked for a request log.
     pub log: Option<Vec<LoggedRequest>>,
-    /// Where servers of another fleet are the clients.
+    /// In a multi-tier run, the calls that have ended and are not yet forwarded to the calling
+    /// tier.
     pub ended: Vec<EndedCall>,
-    /// On their way to servers.
+    /// The messages in transit to the servers.
     pub outbox: Dispatches,
 }
 
-/// When a call has ended [ns], whose, and how.
+/// A call from another tier that has ended: its end time in nanoseconds, its caller and its
+/// outcome.
 pub type EndedCall = (Nanos, Session, Outcome);
 
-/// As in [`crate::model::result::RunResult`].
+/// The token metrics that one task contributes to a [`RunResult`].
 #[derive(Debug, Default)]
 pub struct TokenTimes {
-    /// By kind.
+    /// The time to first token, for each request kind.
     first_token: Vec<LatencyTable>,
     token_gap: LatencyTable,
     output_tokens: u64,
@@ -124,7 +146,8 @@ pub struct TokenTimes {
 }
 
 impl TokenTimes {
-    /// A client has waited so long: for the first token of its answer, or in vain.
+    /// Records a time to first token. For a request that received no token, `waited_ns` is the time
+    /// until it timed out or the run ended.
     #[cold]
     pub fn wait(&mut self, setup: &Setup, demand: u64, waited_ns: Nanos) {
         self.first_token
@@ -133,33 +156,35 @@ impl TokenTimes {
             .record(waited_ns);
     }
 
+    /// Adds these metrics to `result`.
     pub fn add_to(&self, result: &mut RunResult) {
         self.first_token
             .iter()
-            .for_each(|own| result.first_token.merge(own));
-        for (kind, own) in result.kinds.iter_mut().zip(&self.first_token) {
-            kind.first_token.merge(own);
+            .for_each(|table| result.first_token.merge(table));
+        for (kind, table) in result.kinds.iter_mut().zip(&self.first_token) {
+            kind.first_token.merge(table);
         }
         result.token_gap.merge(&self.token_gap);
         result.output_tokens += self.output_tokens;
         result.late += self.late;
     }
 
-    /// An answer took `latency_ns`, and `writing_ns` from its first token on.
-    pub fn record(&mut self, setup: &Setup, demand: u64, [latency_ns, writing_ns]: [Nanos; 2]) {
+    /// Records the token metrics of a response that took `latency_ns` in total, of which
+    /// `decode_ns` came after the first token.
+    pub fn record(&mut self, setup: &Setup, demand: u64, latency_ns: Nanos, decode_ns: Nanos) {
         let [_, output] = setup.parts.tokens_of(demand);
-        let first_token_ns = latency_ns.saturating_sub(writing_ns);
+        let first_token_ns = latency_ns.saturating_sub(decode_ns);
         self.wait(setup, demand, first_token_ns);
-        let gap_ns = (output > 1.0).then(|| (writing_ns as f64 / (output - 1.0)) as Nanos);
+        let gap_ns = (output > 1.0).then(|| (decode_ns as f64 / (output - 1.0)) as Nanos);
         if let Some(gap_ns) = gap_ns {
             self.token_gap.record(gap_ns);
         }
         let TokenGoals {
-            first_token_ns: first,
-            token_gap_ns: gap,
+            first_token_ns: first_token_goal_ns,
+            token_gap_ns: gap_goal_ns,
         } = setup.workload.goals.unwrap_or_default();
-        let is_late = first.is_some_and(|goal_ns| first_token_ns > goal_ns)
-            || gap
+        let is_late = first_token_goal_ns.is_some_and(|goal_ns| first_token_ns > goal_ns)
+            || gap_goal_ns
                 .zip(gap_ns)
                 .is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
         self.late += u64::from(is_late && setup.parts.kind(demand).is_none());
@@ -167,12 +192,15 @@ impl TokenTimes {
     }
 }
 
-/// As [`RunResult::kinds`], as far as they have occurred.
+/// The metrics per request kind that one task contributes to [`RunResult::kinds`]. The list is
+/// empty until the first request is recorded.
 #[derive(Debug, Default)]
 pub struct KindCounters(Vec<KindResult>);
 
 impl KindCounters {
-    /// A request with these demand bits and this client has lasted for this time.
+    /// Records a request that lasted from `time.start` to `time.end`. Its kind follows from its
+    /// demand bits and its closed-loop client. Does nothing if the request is not measured or the
+    /// workload has only one kind.
     #[inline]
     pub fn record(
         &mut self,
@@ -208,32 +236,34 @@ impl KindCounters {
         }
     }
 
+    /// Adds these metrics to `result`.
     pub fn add_to(&self, result: &mut RunResult) {
         result
             .kinds
             .resize_with(self.0.len().max(result.kinds.len()), KindResult::default);
-        for (all, own) in result.kinds.iter_mut().zip(&self.0) {
-            all.measured.add(&own.measured);
-            all.latency.merge(&own.latency);
-            all.latency_sum_ns += own.latency_sum_ns;
+        for (total, partial) in result.kinds.iter_mut().zip(&self.0) {
+            total.measured.add(&partial.measured);
+            total.latency.merge(&partial.latency);
+            total.latency_sum_ns += partial.latency_sum_ns;
         }
     }
 }
 
-/// [`WorkerBuffers::recent`] of all tasks, put together in the first.
+/// Moves the [`WorkerBuffers::recent`] histograms of all tasks into the first one, and returns it.
 pub fn recent_of(workers: &mut [WorkerBuffers]) -> &mut RecentTable {
-    let (first, others) = workers.split_first_mut().expect("there is a task");
+    let (first, others) = workers.split_first_mut().expect("there is at least one task");
     for worker in others {
         first.recent.take(&mut worker.recent);
     }
     &mut first.recent
 }
 
-/// A bucket of [`RecentTable`] is `2^RECENT_SHIFT` buckets of [`LatencyTable`].
-const RECENT_SHIFT: u32 = 5;
-const RECENT_BUCKETS: usize = (bucket_of(Nanos::MAX) >> RECENT_SHIFT) + 1;
+/// One bucket of a [`CoarseHistogram`] covers `2^COARSE_SHIFT` buckets of a [`LatencyTable`].
+const COARSE_SHIFT: u32 = 5;
+const COARSE_BUCKETS: usize = (bucket_of(Nanos::MAX) >> COARSE_SHIFT) + 1;
 
-/// A coarse histogram of latencies. Buckets are 3 % wide, at least 32 ns. Counts are modulo 2^32.
+/// A small latency histogram. Its buckets are 3% wide, but at least 32 ns. Counts wrap around at
+/// 2^32, which does not affect the difference between two snapshots.
 #[derive(Clone, Debug)]
 pub struct RecentTable {
     counts: Vec<u32>,
@@ -242,32 +272,33 @@ pub struct RecentTable {
 impl Default for RecentTable {
     fn default() -> Self {
         Self {
-            counts: vec![0; RECENT_BUCKETS],
+            counts: vec![0; COARSE_BUCKETS],
         }
     }
 }
 
 impl RecentTable {
-    /// `bucket`: of a [`LatencyTable`].
+    /// Records one latency, given as the index of its bucket in a [`LatencyTable`].
     #[inline]
     pub fn record(&mut self, bucket: usize) {
         self.recorder()(bucket);
     }
 
+    /// Returns a closure that acts like [`Self::record`], for use in tight loops.
     #[inline]
     pub fn recorder(&mut self) -> impl FnMut(usize) {
         let counts = &mut self.counts[..];
-        |bucket| counts[bucket >> RECENT_SHIFT] = counts[bucket >> RECENT_SHIFT].wrapping_add(1)
+        |bucket| counts[bucket >> COARSE_SHIFT] = counts[bucket >> COARSE_SHIFT].wrapping_add(1)
     }
 
-    /// Adds what another table has, and empties that.
+    /// Adds the counts of `other` to this histogram, and empties `other`.
     pub fn take(&mut self, other: &mut Self) {
-        for (mine, theirs) in self.counts.iter_mut().zip(&mut other.counts) {
-            *mine = mine.wrapping_add(std::mem::take(theirs));
+        for (count, other_count) in self.counts.iter_mut().zip(&mut other.counts) {
+            *count = count.wrapping_add(std::mem::take(other_count));
         }
     }
 
-    /// What has been recorded since the table was `earlier`.
+    /// Returns the latencies that were recorded after the snapshot `earlier` was taken.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let counts = self.counts.iter().zip(&earlier.counts);
@@ -278,17 +309,18 @@ impl RecentTable {
         }
     }
 
-    /// The upper edge of the bucket in which the quantile lies; 0 for an empty table.
-    pub fn quantile_ns(&self, share: f64) -> Nanos {
+    /// Returns the upper edge of the bucket that contains `quantile`, which is between 0 and 1.
+    /// Returns 0 if the histogram is empty.
+    pub fn quantile_ns(&self, quantile: f64) -> Nanos {
         let total: u64 = self.counts.iter().copied().map(u64::from).sum();
-        let wanted = (share * total as f64).ceil() as u64;
+        let rank = (quantile * total as f64).ceil() as u64;
         let mut counted = 0;
-        let place = self.counts.iter().position(|&count| {
+        let bucket = self.counts.iter().position(|&count| {
             counted += u64::from(count);
-            counted >= wanted
+            counted >= rank
         });
-        let highest = |place| highest_of(((place + 1) << RECENT_SHIFT) - 1);
-        place.filter(|_| total > 0).map_or(0, highest)
+        let highest = |bucket| highest_of(((bucket + 1) << COARSE_SHIFT) - 1);
+        bucket.filter(|_| total > 0).map_or(0, highest)
     }
 }
 

@@ -1,6 +1,5 @@
-//! The membership of one load balancer at work: sends its messages and compares its notices with the actual state.
-//!
-//! Without `[membership]` it is empty, and every load balancer always knows all of them.
+//! Connects the [`super::membership`] protocol of one node to the simulation: sends its messages,
+//! and compares its conclusions with the actual state of the other nodes.
 
 use bevy_ecs::prelude::Component;
 
@@ -13,65 +12,80 @@ use crate::base::ids::NodeId;
 use crate::base::rng::{Purpose, Stream};
 use crate::config::setup::Setup;
 
-/// Largest payload of a packet [bytes], as in memberlist. Whole lists take several packets.
-const PACKET_PAYLOAD_BYTES: u64 = 1_400;
+/// The maximum payload of a packet, as in HashiCorp's memberlist. A full member list can take
+/// several packets.
+const MAX_PAYLOAD_BYTES: u64 = 1_400;
 
+/// One node's view of the cluster of nodes.
+///
+/// If the scenario has no `[membership]` table, this is empty and the node considers all other
+/// nodes alive.
 #[derive(Component, Debug)]
 pub struct Cluster {
-    active: Option<Box<Active>>,
+    protocol: Option<Box<Protocol>>,
 }
 
+/// The state of a node that runs the membership protocol.
 #[derive(Debug)]
-struct Active {
-    list: Membership,
+struct Protocol {
+    membership: Membership,
     stream: Stream,
     out: Output,
+    /// The quantum of the protocol's next timer, or `u64::MAX` if there is none.
     due: u64,
-    /// The node leaves, and has not yet told the others.
-    leaves: bool,
-    /// The node has restarted and not yet met a member.
+    /// Whether the node is leaving and has not announced it yet.
+    is_leaving: bool,
+    /// Whether the node has restarted and has not met another member yet.
     is_new: bool,
-    /// The first member that it met then.
-    host: Option<u32>,
+    /// The first member that the node met after its restart.
+    first_contact: Option<u32>,
 }
 
-/// What a node reads and writes while it handles messages of other nodes.
+/// What a node reads and writes while it handles messages from other nodes.
 pub struct PeerContext<'a> {
+    /// The parameters of the run.
     pub setup: &'a Setup,
+    /// Which nodes are actually up. It is used only to count false suspicions.
     pub roster: &'a NodeStatuses,
+    /// The current quantum.
     pub quantum: u64,
+    /// The node's outgoing messages.
     pub outbox: &'a mut PeerOutbox,
+    /// The node's counters.
     pub meters: &'a mut NodeCounters,
 }
 
 impl Cluster {
+    /// Creates the state of `node`, and starts the protocol if the node is up at time 0.
     pub fn new(setup: &Setup, node: NodeId, roster: &NodeStatuses) -> Self {
-        let active = setup.membership.is_some().then(|| {
-            Box::new(Active {
-                list: Membership::new(node.0, setup.nodes),
+        let protocol = setup.membership.is_some().then(|| {
+            Box::new(Protocol {
+                membership: Membership::new(node.0, setup.nodes),
                 stream: setup.node_stream(Purpose::Membership, node),
                 out: Output::default(),
                 due: u64::MAX,
-                leaves: false,
+                is_leaving: false,
                 is_new: false,
-                host: None,
+                first_contact: None,
             })
         });
-        let mut cluster = Self { active };
+        let mut cluster = Self { protocol };
         if roster.is_up(node.0) {
             cluster.start(setup, 0, 0);
         }
         cluster
     }
 
+    /// Starts the protocol with an empty member list. `generation` is the number of the node's
+    /// earlier starts.
     pub fn start(&mut self, setup: &Setup, generation: u32, quantum: u64) {
-        let (Some(active), Some(rules)) = (&mut self.active, &setup.membership) else {
+        let (Some(protocol), Some(rules)) = (&mut self.protocol, &setup.membership) else {
             return;
         };
-        let Active {
-            list, stream, out, ..
-        } = &mut **active;
-        list.start(
+        let Protocol {
+            membership, stream, out, ..
+        } = &mut **protocol;
+        membership.start(
             generation,
             &mut Turn {
                 rules,
@@ -80,43 +94,47 @@ impl Cluster {
                 out,
             },
         );
-        active.due = active.list.next_due(rules);
-        (active.leaves, active.is_new, active.host) = (false, generation > 0, None);
+        protocol.due = protocol.membership.next_due(rules);
+        (protocol.is_leaving, protocol.is_new, protocol.first_contact) = (false, generation > 0, None);
     }
 
+    /// Stops the protocol without notifying the other nodes, as in a crash.
     pub fn stop(&mut self) {
-        if let Some(active) = &mut self.active {
-            active.list.stop();
-            active.due = u64::MAX;
+        if let Some(protocol) = &mut self.protocol {
+            protocol.membership.stop();
+            protocol.due = u64::MAX;
         }
     }
 
-    /// The node tells the others in its next [`Cluster::tick`].
+    /// Makes the node announce its departure in its next [`Cluster::tick`].
     pub fn leave(&mut self) {
-        if let Some(active) = &mut self.active {
-            active.leaves = true;
+        if let Some(protocol) = &mut self.protocol {
+            protocol.is_leaving = true;
         }
     }
 
+    /// Handles a membership message from the node `from`.
     pub fn handle(&mut self, from: u32, message: &Message, context: &mut PeerContext<'_>) {
-        self.act(context, |list, turn| list.handle(from, message, turn));
+        self.drive(context, |membership, turn| membership.handle(from, message, turn));
     }
 
+    /// Announces a pending departure, or runs the protocol's timers that are due.
     pub fn tick(&mut self, context: &mut PeerContext<'_>) {
-        let Some(active) = &mut self.active else {
+        let Some(protocol) = &mut self.protocol else {
             return;
         };
-        if std::mem::take(&mut active.leaves) {
-            self.act(context, Membership::leave);
-        } else if active.due <= context.quantum {
-            self.act(context, Membership::tick);
+        if std::mem::take(&mut protocol.is_leaving) {
+            self.drive(context, Membership::leave);
+        } else if protocol.due <= context.quantum {
+            self.drive(context, Membership::tick);
         }
     }
 
-    fn act(
+    /// Runs `action` on the protocol, then sends the resulting messages and counts its events.
+    fn drive(
         &mut self,
         context: &mut PeerContext<'_>,
-        act: impl FnOnce(&mut Membership, &mut Turn<'_>),
+        action: impl FnOnce(&mut Membership, &mut Turn<'_>),
     ) {
         let PeerContext {
             setup,
@@ -125,20 +143,20 @@ impl Cluster {
             outbox,
             meters,
         } = context;
-        let (Some(active), Some(rules)) = (&mut self.active, &setup.membership) else {
+        let (Some(protocol), Some(rules)) = (&mut self.protocol, &setup.membership) else {
             return;
         };
-        let Active {
-            list,
+        let Protocol {
+            membership,
             stream,
             out,
             due,
             is_new,
-            host,
+            first_contact,
             ..
-        } = &mut **active;
-        act(
-            list,
+        } = &mut **protocol;
+        action(
+            membership,
             &mut Turn {
                 rules,
                 quantum: *quantum,
@@ -146,22 +164,22 @@ impl Cluster {
                 out,
             },
         );
-        *due = list.next_due(rules);
+        *due = membership.next_due(rules);
         for (to, message) in out.messages.drain(..) {
-            let postage = Postage::new(message.bytes(), PACKET_PAYLOAD_BYTES, rules.config.loss);
-            meters.members.messages += postage.packets;
-            meters.members.bytes += postage.bytes;
+            let transmission = Postage::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
+            meters.members.messages += transmission.packets;
+            meters.members.bytes += transmission.bytes;
             outbox.send(
                 setup,
                 meters,
                 *quantum,
                 to,
                 Payload::Membership(message),
-                postage,
+                transmission,
             );
         }
-        for notice in out.notices.drain(..) {
-            match notice {
+        for event in out.notices.drain(..) {
+            match event {
                 Notice::Suspected(node) if roster.is_up(node) => {
                     meters.members.false_suspicions += 1;
                 }
@@ -173,33 +191,36 @@ impl Cluster {
                 Notice::Died(node) => {
                     meters.members.false_deaths += u64::from(roster.is_up(node));
                 }
-                Notice::Joined(node) if std::mem::take(is_new) => *host = Some(node),
+                Notice::Joined(node) if std::mem::take(is_new) => *first_contact = Some(node),
                 Notice::Joined(_) => {}
             }
         }
     }
 
-    /// The next quantum in which the node acts without having received anything.
+    /// Returns the quantum of the protocol's next timer.
     pub fn next_due(&self) -> Option<u64> {
-        self.active
+        self.protocol
             .as_ref()
-            .map(|active| active.due)
+            .map(|protocol| protocol.due)
             .filter(|&due| due != u64::MAX)
     }
 
-    /// The other nodes that this one takes for live, sorted; `None`: all.
+    /// Returns the other nodes that this node considers alive, sorted. Returns `None` if the
+    /// scenario has no membership protocol.
     pub fn peers(&self) -> Option<&[u32]> {
-        self.active.as_ref().map(|active| active.list.others())
+        self.protocol.as_ref().map(|protocol| protocol.membership.others())
     }
 
-    /// The first member that a restarted node has met, once: the node asks it for what it missed.
+    /// Takes the first member that the node met after a restart. The node pulls the heartbeats that
+    /// it missed from this member.
     pub fn take_host(&mut self) -> Option<u32> {
-        self.active.as_mut().and_then(|active| active.host.take())
+        self.protocol.as_mut().and_then(|protocol| protocol.first_contact.take())
     }
 
+    /// Returns whether this node considers `node` alive.
     pub fn takes_for_live(&self, node: u32) -> bool {
-        self.active
+        self.protocol
             .as_ref()
-            .is_none_or(|active| active.list.takes_for_live(node))
+            .is_none_or(|protocol| protocol.membership.takes_for_live(node))
     }
 }

@@ -1,31 +1,41 @@
-//! One load balancer: its requests in flight, retries, health checks, gossip and membership.
+//! The state and logic of one load balancer, which the code calls a *node*.
+//!
+//! This module holds data structures and protocols. The systems in [`crate::engine`] decide when
+//! they run, and [`crate::policy`] selects the servers.
+//!
+//! * **Incoming requests:** [`traffic`], [`clients`], [`sessions`] and [`trace_feed`].
+//! * **Requests in flight:** [`requests`], [`connections`] and [`counters`].
+//! * **Which servers a node uses:** [`health`], [`service_discovery`] and [`subset`].
+//! * **Communication between nodes:** [`gossip`], [`membership`], [`cluster`] and
+//!   [`peer_messages`].
+//! * **The true state of the fleet:** [`actual_state`], [`statuses`] and [`partitions`].
 
-pub mod clients; // clients in a closed loop
-pub mod connections; // clients that keep their server
+pub mod clients;
+pub mod connections;
 pub mod counters;
-pub mod gossip; // exchange of heartbeat data between load balancers
-pub mod health; // failure detection, health checks, ejection, slow start
-pub mod member; // sends and receives the messages of `membership`
-pub mod membership; // SWIM: which other load balancers are alive
-pub mod name_service; // which servers there are, without heartbeats
-pub mod partitions; // blocked links
-pub mod peer_messages; // messages between load balancers
-pub mod reachable; // the servers that are really up
-pub mod requests; // requests in flight
-pub mod roster; // which load balancers are running
-pub mod sessions; // clients that ask again, and the servers that had them
-pub mod subset; // the servers that a load balancer uses
-pub mod trace_feed; // requests of a trace
-pub mod traffic; // arriving requests // counts, and buffers of the worker tasks
+pub mod gossip;
+pub mod health;
+pub mod member;
+pub mod membership;
+pub mod name_service;
+pub mod partitions;
+pub mod peer_messages;
+pub mod reachable;
+pub mod requests;
+pub mod roster;
+pub mod sessions;
+pub mod subset;
+pub mod trace_feed;
+pub mod traffic;
 
 use crate::base::rng::{Stream, below};
 
-/// Up to `count` distinct random entries of a list.
+/// Returns up to `count` random entries of `list`, drawn without replacement.
 fn sample(mut list: Vec<u32>, count: usize, stream: &mut Stream) -> Vec<u32> {
     let count = count.min(list.len());
-    for place in 0..count {
-        let other = place + below(stream, (list.len() - place) as u32) as usize;
-        list.swap(place, other);
+    for index in 0..count {
+        let other = index + below(stream, (list.len() - index) as u32) as usize;
+        list.swap(index, other);
     }
     list.truncate(count);
     list

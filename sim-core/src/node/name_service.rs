@@ -1,15 +1,17 @@
-//! What load balancers are told of servers where these send no heartbeats: which were added, drain, leave or are back.
+//! Service discovery: tells the nodes which servers join, drain, leave or return, in scenarios
+//! without heartbeats.
 //!
-//! A name service tells all load balancers at the same time, `discovery.delay` after the change. It knows no load. Where the list
-//! of servers is a file, nobody tells them.
+//! All nodes learn of a change at the same time, `discovery.delay` after it happens. Announcements
+//! have the form of heartbeats but carry no load. If the server list is a static file, there are no
+//! announcements.
 
 use crate::base::ids::ServerId;
 use crate::config::fault_schedule::{Change, End, Planned};
 use crate::config::setup::Setup;
 use crate::messages::{Report, Stage};
 
-/// The changes that load balancers are told of, and how many quanta later.
-fn told(setup: &Setup) -> (&[Planned<Change>], u64) {
+/// Returns the changes that service discovery observes, and its delay in quanta.
+fn observed_changes(setup: &Setup) -> (&[Planned<Change>], u64) {
     match setup.health.discovery.delay_ns {
         Some(delay_ns) if !setup.heartbeat.is_on => {
             (&setup.plan.servers, setup.ticks.quantum_from(delay_ns))
@@ -18,6 +20,7 @@ fn told(setup: &Setup) -> (&[Planned<Change>], u64) {
     }
 }
 
+/// Returns the lifecycle state to announce for a change, or `None` if it is not announced.
 fn stage(setup: &Setup, change: Change) -> Option<Stage> {
     match change {
         Change::Crash(End::Refusing) if setup.health.discovery.tells_crashes => {
@@ -31,6 +34,7 @@ fn stage(setup: &Setup, change: Change) -> Option<Stage> {
     }
 }
 
+/// Returns one announcement for each server that a change affects.
 fn reports(setup: &Setup, planned: &Planned<Change>) -> Vec<Report> {
     let Some(stage) = stage(setup, planned.change) else {
         return Vec::new();
@@ -47,27 +51,28 @@ fn reports(setup: &Setup, planned: &Planned<Change>) -> Vec<Report> {
     (planned.first..planned.end).map(report).collect()
 }
 
-/// What is told in this quantum, the newest first.
+/// Returns the announcements that reach the nodes in `quantum`, newest first.
 pub fn announced(setup: &Setup, quantum: u64) -> Vec<Report> {
-    let (changes, delay) = told(setup);
+    let (changes, delay) = observed_changes(setup);
     if changes.is_empty() {
         return Vec::new();
     }
     let until = |quantum| changes.partition_point(|planned| planned.quantum + delay < quantum);
-    let told = changes[until(quantum)..until(quantum + 1)].iter().rev();
-    told.flat_map(|planned| reports(setup, planned)).collect()
+    let due = changes[until(quantum)..until(quantum + 1)].iter().rev();
+    due.flat_map(|planned| reports(setup, planned)).collect()
 }
 
-/// When something is told next after `quantum`.
+/// Returns the first quantum after `quantum` in which a change reaches the nodes.
 pub fn next_due(setup: &Setup, quantum: u64) -> Option<u64> {
-    let (changes, delay) = told(setup);
+    let (changes, delay) = observed_changes(setup);
     changes
         .iter()
         .map(|planned| planned.quantum + delay)
-        .find(|&told| told > quantum)
+        .find(|&due| due > quantum)
 }
 
-/// What a load balancer is told that starts now: each server in its newest state.
+/// Returns the initial server list of a node that starts in `quantum`: the latest announcement of
+/// each server. The list is empty if the servers send heartbeats.
 pub fn known(setup: &Setup, quantum: u64) -> Vec<Report> {
     if setup.heartbeat.is_on {
         return Vec::new();
@@ -78,15 +83,15 @@ pub fn known(setup: &Setup, quantum: u64) -> Vec<Report> {
         end: setup.configured,
         change: Change::Join,
     };
-    let (changes, delay) = told(setup);
-    let told = changes
+    let (changes, delay) = observed_changes(setup);
+    let past = changes
         .iter()
         .take_while(|planned| planned.quantum + delay < quantum);
-    let told = [&configured]
+    let announcements = [&configured]
         .into_iter()
-        .chain(told)
+        .chain(past)
         .flat_map(|planned| reports(setup, planned));
     let mut newest = vec![None; setup.servers as usize];
-    told.for_each(|report| newest[ServerId(report.server).index()] = Some(report));
+    announcements.for_each(|report| newest[ServerId(report.server).index()] = Some(report));
     newest.into_iter().flatten().collect()
 }

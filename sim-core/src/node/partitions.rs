@@ -1,63 +1,71 @@
-//! Which links are blocked by a partition.
+//! Network partitions: which links between nodes and servers are blocked.
 //!
-//! A message of any kind is lost if the link is blocked when the message would arrive. The sender is not told: an
-//! attempt ends when the client times out, as connections across a partition time out instead of being reset.
+//! A message of any kind is lost if its link is blocked at the time when it would arrive. The
+//! sender is not notified. An affected attempt ends only when it times out, just as real
+//! connections across a partition time out instead of being reset.
 //!
-//! Partitions begin and end in control steps, so nothing changes within a tick.
+//! Partitions begin and end in control steps, so the links never change within a tick.
 
 use bevy_ecs::prelude::Resource;
 
 use crate::config::fault_schedule::{Members, Partition};
 use crate::config::setup::Setup;
 
+/// The network partitions that are currently active.
 #[derive(Resource, Clone, Debug, Default)]
 pub struct Links {
-    /// Index of the next planned change.
+    /// The index of the next link change in the fault schedule.
     next: usize,
-    /// Active partitions. One that has begun twice is here twice.
-    cuts: Vec<Partition>,
+    /// The active partitions. A partition that overlapping faults have started twice appears twice.
+    active: Vec<Partition>,
 }
 
 impl Links {
+    /// Begins and ends the partitions that are due by `quantum`.
     pub fn advance(&mut self, setup: &Setup, quantum: u64) {
         while let Some(change) = setup.plan.links.get(self.next)
             && change.quantum <= quantum
         {
             let partition = &setup.plan.partitions[change.partition as usize];
             if change.begins {
-                self.cuts.push(partition.clone());
-            } else if let Some(at) = self.cuts.iter().position(|cut| cut == partition) {
-                self.cuts.swap_remove(at);
+                self.active.push(partition.clone());
+            } else if let Some(at) = self.active.iter().position(|active| active == partition) {
+                self.active.swap_remove(at);
             }
             self.next += 1;
         }
     }
 
+    /// Returns the next quantum in which a partition begins or ends.
     pub fn next_quantum(&self, setup: &Setup) -> Option<u64> {
         setup.plan.links.get(self.next).map(|change| change.quantum)
     }
 
+    /// Returns whether no partition is active.
     pub const fn are_whole(&self) -> bool {
-        self.cuts.is_empty()
+        self.active.is_empty()
     }
 
-    fn cut(&self, from: impl Fn(&Members) -> bool, to: impl Fn(&Members) -> bool) -> bool {
-        let crosses = |cut: &Partition| {
-            (from(&cut.a) && to(&cut.b)) || (!cut.one_way && from(&cut.b) && to(&cut.a))
+    fn is_blocked(&self, from: impl Fn(&Members) -> bool, to: impl Fn(&Members) -> bool) -> bool {
+        let crosses = |partition: &Partition| {
+            (from(&partition.a) && to(&partition.b)) || (!partition.one_way && from(&partition.b) && to(&partition.a))
         };
-        self.cuts.iter().any(crosses)
+        self.active.iter().any(crosses)
     }
 
+    /// Returns whether messages from `node` to `server` are lost.
     pub fn cut_to_server(&self, node: u32, server: u32) -> bool {
-        self.cut(|side| side.has_node(node), |side| side.has_server(server))
+        self.is_blocked(|side| side.has_node(node), |side| side.has_server(server))
     }
 
+    /// Returns whether messages from `server` to `node` are lost.
     pub fn cut_to_node(&self, server: u32, node: u32) -> bool {
-        self.cut(|side| side.has_server(server), |side| side.has_node(node))
+        self.is_blocked(|side| side.has_server(server), |side| side.has_node(node))
     }
 
+    /// Returns whether messages from the node `from` to the node `to` are lost.
     pub fn cut_between(&self, from: u32, to: u32) -> bool {
-        self.cut(|side| side.has_node(from), |side| side.has_node(to))
+        self.is_blocked(|side| side.has_node(from), |side| side.has_node(to))
     }
 }
 
@@ -72,27 +80,27 @@ mod tests {
                 nodes: vec![nodes],
                 servers: vec![servers],
             };
-            let cut = Partition {
+            let partition = Partition {
                 a: side(0..2, 0..5),
                 b: side(2..3, 5..10),
                 one_way,
             };
             let links = Links {
                 next: 0,
-                cuts: vec![cut],
+                active: vec![partition],
             };
-            let there = [
+            let forward = [
                 links.cut_between(0, 2),
                 links.cut_to_server(1, 5),
                 links.cut_to_node(4, 2),
             ];
-            let back = [
+            let backward = [
                 links.cut_between(2, 1),
                 links.cut_to_server(2, 0),
                 links.cut_to_node(9, 0),
             ];
-            assert_eq!((there, back), ([true; 3], [!one_way; 3]));
-            // Within a side, or with an end on neither side.
+            assert_eq!((forward, backward), ([true; 3], [!one_way; 3]));
+            // Links within one side, or with one end outside the partition, are not blocked.
             assert!(!links.cut_between(0, 1) && !links.cut_to_server(0, 4));
             assert!(!links.cut_to_node(7, 2) && !links.cut_between(0, 3));
         }

@@ -1,7 +1,7 @@
-//! Messages between load balancers.
+//! The network between the nodes, which carries gossip and membership messages.
 //!
-//! They are sent in control steps and handled in later ones: within a step, load balancers are independent. Delay and loss
-//! come from the random stream of the sender.
+//! A message is sent in one control step and handled in a later one, so the nodes are independent
+//! within a step. Its delay and loss are drawn from the sender's random stream.
 
 use std::collections::BTreeMap;
 
@@ -13,56 +13,66 @@ use crate::base::ids::NodeId;
 use crate::base::rng::{Purpose, RngExt, Stream};
 use crate::config::setup::Setup;
 
-/// IPv4 and UDP headers of a packet [bytes].
-const PACKET_BYTES: u64 = 28;
+/// The size of the IPv4 and UDP headers of one packet.
+const PACKET_HEADER_BYTES: u64 = 28;
 
+/// The content of a message between two nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Payload {
+    /// A message of the gossip protocol.
     Gossip(gossip::Message),
+    /// A message of the membership protocol.
     Membership(membership::message::Message),
 }
 
+/// A message in a [`PeerOutbox`], with its delivery information.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Letter {
+    /// The receiving node.
     pub to: u32,
-    /// [quanta]
+    /// The quantum in which the message arrives.
     pub arrival: u64,
-    /// Counts the messages of the sender.
+    /// The sequence number among the messages of the sender.
     pub sequence: u32,
+    /// The content of the message.
     pub payload: Payload,
 }
 
+/// The size of a message on the wire, and its risk of being lost.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Postage {
+    /// The number of packets.
     pub packets: u64,
-    /// With the headers of all packets.
+    /// The total size, including the headers of all packets.
     pub bytes: u64,
-    /// Probability that a packet is lost, and the message with it.
+    /// The probability that any one packet is lost. Losing a packet loses the whole message.
     pub loss: f64,
 }
 
 impl Postage {
-    /// Of a message with `bytes`, of which a packet takes at most `packet_bytes`.
+    /// Splits a message of `bytes` bytes into packets with a payload of at most `packet_bytes`.
     pub const fn new(bytes: u64, packet_bytes: u64, loss: f64) -> Self {
         let packets = bytes.div_ceil(packet_bytes);
         Self {
             packets,
-            bytes: bytes + packets * PACKET_BYTES,
+            bytes: bytes + packets * PACKET_HEADER_BYTES,
             loss,
         }
     }
 }
 
+/// The outgoing messages of one node to other nodes.
 #[derive(Component, Debug)]
 pub struct PeerOutbox {
     node: u32,
     sequence: u32,
     stream: Stream,
-    /// Sent in the present quantum.
+    /// The messages that were sent in the current control step and were not lost.
     pub letters: Vec<Letter>,
 }
 
 impl PeerOutbox {
+    /// Creates the empty outbox of `node`.
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::PeerNetwork, node);
         Self {
@@ -73,26 +83,27 @@ impl PeerOutbox {
         }
     }
 
+    /// Counts a message to the node `to`, and queues it with a random delay unless it is lost.
     pub fn send(
         &mut self,
         setup: &Setup,
-        meters: &mut NodeCounters,
+        counters: &mut NodeCounters,
         quantum: u64,
         to: u32,
         payload: Payload,
-        postage: Postage,
+        transmission: Postage,
     ) {
         // Lost messages are counted too.
-        meters.peer_messages += postage.packets;
-        meters.peer_bytes += postage.bytes;
+        counters.peer_messages += transmission.packets;
+        counters.peer_bytes += transmission.bytes;
         let sequence = self.sequence;
         self.sequence = sequence.wrapping_add(1);
-        let loss = match postage.packets {
-            // The power would round.
-            0 | 1 => postage.loss,
-            packets => 1.0 - libm::pow(1.0 - postage.loss, packets as f64),
+        let loss = match transmission.packets {
+            // The general formula would introduce a rounding error here.
+            0 | 1 => transmission.loss,
+            packets => 1.0 - libm::pow(1.0 - transmission.loss, packets as f64),
         };
-        if postage.loss > 0.0 && self.stream.random_bool(loss) {
+        if transmission.loss > 0.0 && self.stream.random_bool(loss) {
             return;
         }
         let delay_ns = setup.between_nodes_ns([self.node, to], &mut self.stream);
@@ -108,14 +119,17 @@ impl PeerOutbox {
     }
 }
 
+/// The messages in transit to one node from other nodes.
 #[derive(Component, Debug, Default)]
 pub struct PeerInbox {
-    /// By arrival, sender and sequence: the order in which they are handled.
+    /// The messages, keyed by arrival quantum, sender and sequence number. They are handled in that
+    /// order.
     pub pending: BTreeMap<(u64, u32, u32), Payload>,
 }
 
 impl PeerInbox {
-    /// Takes a message that has arrived; also returns its sender.
+    /// Removes the next message that has arrived by `quantum`, and returns its sender and its
+    /// content.
     pub fn take(&mut self, quantum: u64) -> Option<(u32, Payload)> {
         let first = self
             .pending
@@ -125,6 +139,7 @@ impl PeerInbox {
         Some((from, payload))
     }
 
+    /// Returns the quantum in which the next message arrives.
     pub fn next_due(&self) -> Option<u64> {
         self.pending
             .first_key_value()

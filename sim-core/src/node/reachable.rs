@@ -1,4 +1,4 @@
-//! Which servers are really up, by the fault schedule: the reference for failure detectors.
+//! The ground truth about which servers are up, against which failure detection is measured.
 
 use bevy_ecs::prelude::Resource;
 
@@ -6,40 +6,44 @@ use crate::base::ids::ServerId;
 use crate::config::fault_schedule::{Change, End};
 use crate::config::setup::Setup;
 
+/// Which servers are actually up, according to the fault schedule and to overload crashes.
 #[derive(Resource, Clone, Debug)]
 pub struct ActualState {
-    /// Index of the next planned change.
+    /// The index of the next server change in the fault schedule.
     next: usize,
-    servers: Vec<State>,
-    /// Servers that crashed or were removed (false) or came up (true) in the last [`ActualState::advance`], in this order.
+    servers: Vec<ServerStatus>,
+    /// The servers that changed in the current control step, in order. The flag is `true` if the
+    /// server came up, and `false` if it crashed or was removed.
     pub changed: Vec<(ServerId, bool)>,
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Clone, Copy, Debug)]
-struct State {
-    /// Neither down nor removed, by the plan.
+struct ServerStatus {
+    /// Whether the server is up according to the fault schedule.
     up: bool,
-    /// It has crashed of overload, and is not back.
-    restarts: bool,
-    /// What [`ActualState::changed`] said last.
+    /// Whether the server is restarting after an overload crash.
+    is_restarting: bool,
+    /// Whether the server is up, as last published in [`ActualState::changed`].
     was_up: bool,
-    /// Not yet added, or removed, as planned: no failure to detect.
+    /// Whether the server has not been added yet or was removed on purpose. Its absence is then not
+    /// a failure.
     leaving: bool,
-    /// Its connections hang instead of being reset.
+    /// Whether the server's connections hang instead of being reset.
     hangs: bool,
-    /// When it last came up [quanta].
+    /// The quantum in which the server last came up.
     since: u32,
 }
 
 impl ActualState {
+    /// Creates the state at time 0, when only the initially configured servers are up.
     pub fn new(setup: &Setup) -> Self {
         let state = |server| {
             let up = server < setup.configured;
-            State {
+            ServerStatus {
                 up,
                 was_up: up,
-                restarts: false,
+                is_restarting: false,
                 leaving: !up,
                 hangs: false,
                 since: 0,
@@ -53,6 +57,8 @@ impl ActualState {
         }
     }
 
+    /// Applies the planned changes that are due by `quantum`, and replaces [`Self::changed`] with
+    /// them.
     pub fn advance(&mut self, setup: &Setup, quantum: u64) {
         self.changed.clear();
         while let Some(planned) = setup.plan.servers.get(self.next)
@@ -72,23 +78,25 @@ impl ActualState {
                     _ => continue,
                 };
                 state.hangs = matches!(planned.change, Change::Crash(End::Hanging | End::Vanished));
-                self.review(ServerId(server), planned.quantum);
+                self.publish_change(ServerId(server), planned.quantum);
             }
         }
     }
 
-    /// Servers that crashed of overload (false) or came back (true) since the last boundary, each in order of time.
+    /// Applies the overload crashes (`false`) and restarts (`true`) since the last boundary. The
+    /// changes of each server must be in time order.
     pub fn break_down(&mut self, mut changes: Vec<(ServerId, bool)>, quantum: u64) {
         changes.sort_by_key(|&(server, _)| server);
         for (server, up) in changes {
-            self.servers[server.index()].restarts = !up;
-            self.review(server, quantum);
+            self.servers[server.index()].is_restarting = !up;
+            self.publish_change(server, quantum);
         }
     }
 
-    fn review(&mut self, server: ServerId, quantum: u64) {
+    /// Adds `server` to [`Self::changed`] if it has gone down or come up.
+    fn publish_change(&mut self, server: ServerId, quantum: u64) {
         let state = &mut self.servers[server.index()];
-        let up = state.up && !state.restarts;
+        let up = state.up && !state.is_restarting;
         if std::mem::replace(&mut state.was_up, up) != up {
             self.changed.push((server, up));
             if up {
@@ -97,19 +105,22 @@ impl ActualState {
         }
     }
 
+    /// Returns whether the connections to `server` hang instead of being reset.
     pub fn hangs(&self, server: ServerId) -> bool {
         self.servers[server.index()].hangs
     }
 
+    /// Returns whether `server` has been up continuously since the quantum `since`.
     pub fn up_since(&self, server: ServerId, since: u32) -> bool {
         self.servers[server.index()].was_up && self.since(server) <= since
     }
 
+    /// Returns whether `server` is absent on purpose: not added yet, or removed.
     pub fn is_leaving(&self, server: ServerId) -> bool {
         self.servers[server.index()].leaving
     }
 
-    /// When a server last came up [quanta].
+    /// Returns the quantum in which `server` last came up.
     pub fn since(&self, server: ServerId) -> u32 {
         self.servers[server.index()].since
     }

@@ -1,11 +1,13 @@
-//! Which load balancers are running, and which one takes the requests of those that are not.
+//! Which nodes are actually running, and where the requests of the other nodes go.
 //!
-//! This is the actual state; what a load balancer knows of the others is in [`super::membership`]. Requests follow a crash
-//! or a start `nodes.failover_delay` late: after a crash they are lost until then, after a start they still go to the
-//! others. When a load balancer leaves, its requests go to the others at once.
+//! This is the ground truth. What a node believes about its peers is in [`super::membership`].
 //!
-//! The others take turns. A request keeps its time and its demand wherever it goes, so a crash does not change the random
-//! numbers of the others.
+//! Traffic follows a crash or a start with a delay of `nodes.failover_delay`. During that delay,
+//! requests for a crashed node are lost, and requests for a started node still go to the others.
+//! When a node leaves gracefully, its requests are redirected immediately.
+//!
+//! Redirected requests are distributed round robin. They keep their arrival time and demand, so a
+//! crash does not change the random numbers of other nodes.
 
 use bevy_ecs::prelude::Resource;
 
@@ -17,67 +19,77 @@ use crate::config::setup::zones::joins_later;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeStatus {
     Up,
-    /// It finishes its requests in flight and takes no new ones.
+    /// The node finishes its requests in flight and accepts no new ones.
     Leaving,
-    /// Crashed, or not yet started.
+    /// The node has crashed or has not started yet.
     Down,
 }
 
+/// Where a request goes after failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
+    /// The request stays at its original node.
     Here,
+    /// The request is redirected to this node.
     At(u32),
-    /// To a load balancer whose crash has not been noticed.
+    /// The request is lost, because its node has crashed and the crash has not been noticed yet.
     Lost,
-    /// No load balancer is up.
+    /// The request is rejected, because no node is up.
     Nowhere,
 }
 
+/// A node has joined or left the cluster, gracefully or not.
 #[derive(Clone, Copy, Debug)]
 pub struct MembershipChange {
+    /// When the change happened.
     pub quantum: u64,
+    /// The node that changed.
     pub node: u32,
+    /// Whether the node is up after the change.
     pub is_here: bool,
-    /// At time 0.
+    /// Whether the node is one of those that form the cluster at time 0.
     pub is_first: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     status: NodeStatus,
-    /// Number of its start, from 0.
-    starts: u32,
-    /// When the status is noticed [ns].
-    known_ns: Nanos,
+    /// The number of times that the node has restarted or joined after time 0.
+    incarnation: u32,
+    /// When the traffic starts to follow `status`.
+    effective_ns: Nanos,
 }
 
 impl Entry {
     const fn takes_requests(&self, at_ns: Nanos) -> bool {
-        matches!(self.status, NodeStatus::Up) && at_ns >= self.known_ns
+        matches!(self.status, NodeStatus::Up) && at_ns >= self.effective_ns
     }
 }
 
+/// The actual status of every node.
 #[derive(Resource, Clone, Debug)]
 pub struct NodeStatuses {
     entries: Vec<Entry>,
-    /// Nodes whose requests may have to go elsewhere, sorted. Empty in a run without node faults.
+    /// The nodes whose requests may need to be redirected, sorted. It is empty in a run without
+    /// node faults.
     pub out: Vec<u32>,
-    /// The node that takes the next request of another.
-    turn: u32,
-    /// Index of the next planned change.
+    /// The round-robin position for redirected requests.
+    round_robin: u32,
+    /// The index of the next node change in the fault schedule.
     next: usize,
-    /// Not yet taken by the sampling phase.
+    /// The changes that the sampling system has not processed yet.
     pub news: Vec<MembershipChange>,
 }
 
 impl NodeStatuses {
+    /// Creates the statuses at time 0. Nodes that join later are down.
     pub fn new(setup: &Setup) -> Self {
         let (out, up): (Vec<u32>, Vec<u32>) =
             (0..setup.nodes).partition(|&node| joins_later(&setup.plan.nodes, node));
         let entry = Entry {
             status: NodeStatus::Up,
-            starts: 0,
-            known_ns: 0,
+            incarnation: 0,
+            effective_ns: 0,
         };
         let mut entries = vec![entry; setup.nodes as usize];
         for &node in &out {
@@ -92,12 +104,13 @@ impl NodeStatuses {
         Self {
             entries,
             out,
-            turn: 0,
+            round_robin: 0,
             next: 0,
             news: up.into_iter().map(first).collect(),
         }
     }
 
+    /// Returns the quantum of the next planned node change.
     pub fn next_quantum(&self, setup: &Setup) -> Option<u64> {
         setup
             .plan
@@ -106,13 +119,13 @@ impl NodeStatuses {
             .map(|planned| planned.quantum)
     }
 
-    /// Carries out the next planned change that is due; false if there is none. Calls `each` with every node concerned, the
-    /// change, and the number of its start.
+    /// Applies the next planned change if it is due by `quantum`, and returns whether it was. Calls
+    /// `on_change` with each affected node, the change, and the node's new incarnation.
     pub fn change(
         &mut self,
         setup: &Setup,
         quantum: u64,
-        mut each: impl FnMut(u32, NodeChange, u32),
+        mut on_change: impl FnMut(u32, NodeChange, u32),
     ) -> bool {
         let Some(planned) = setup
             .plan
@@ -125,7 +138,7 @@ impl NodeStatuses {
         self.next += 1;
         let at_ns = quantum * setup.ticks.quantum_ns;
         let noticed_ns = at_ns.saturating_add(setup.failover_delay_ns);
-        // Who has a load balancer of its own uses no other.
+        // A caller with a dedicated node, such as a sidecar, never fails over to another one.
         let [lost_until_ns, back_ns] = if setup.callers_share() {
             [noticed_ns; 2]
         } else {
@@ -133,16 +146,16 @@ impl NodeStatuses {
         };
         for node in planned.first..planned.end {
             let entry = &mut self.entries[node as usize];
-            (entry.status, entry.known_ns) = match planned.change {
+            (entry.status, entry.effective_ns) = match planned.change {
                 NodeChange::Crash => (NodeStatus::Down, lost_until_ns),
                 NodeChange::Leave => (NodeStatus::Leaving, at_ns),
                 NodeChange::Recover | NodeChange::Join => {
-                    entry.starts += 1;
+                    entry.incarnation += 1;
                     (NodeStatus::Up, back_ns)
                 }
             };
-            if let Err(place) = self.out.binary_search(&node) {
-                self.out.insert(place, node);
+            if let Err(index) = self.out.binary_search(&node) {
+                self.out.insert(index, node);
             }
             let is_here = entry.status == NodeStatus::Up;
             self.news.push(MembershipChange {
@@ -151,47 +164,50 @@ impl NodeStatuses {
                 is_here,
                 is_first: false,
             });
-            each(node, planned.change, entry.starts);
+            on_change(node, planned.change, entry.incarnation);
         }
         true
     }
 
-    /// Removes from `out` the nodes that take requests again at `start_ns`.
+    /// Removes the nodes that accept requests again at `start_ns` from [`Self::unavailable`].
     pub fn settle(&mut self, start_ns: Nanos) {
         let entries = &self.entries;
         self.out
             .retain(|&node| !entries[node as usize].takes_requests(start_ns));
     }
 
+    /// Returns whether `node` is up or is still finishing its requests before it leaves.
     pub fn is_running(&self, node: u32) -> bool {
         self.entries[node as usize].status != NodeStatus::Down
     }
 
+    /// Returns whether `node` is running and is not leaving.
     pub fn is_up(&self, node: u32) -> bool {
         self.entries[node as usize].status == NodeStatus::Up
     }
 
-    /// Where a request for `node` goes that arrives at `at_ns`. Must be called in the order of time, then node.
+    /// Returns the destination of a request for `node` that arrives at `at_ns`. Calls must be in
+    /// the order of time and then node, because they advance the round robin.
     pub fn place(&mut self, node: u32, at_ns: Nanos) -> Destination {
         let entry = self.entries[node as usize];
         if entry.takes_requests(at_ns) {
             return Destination::Here;
         }
-        if entry.status == NodeStatus::Down && at_ns < entry.known_ns {
+        if entry.status == NodeStatus::Down && at_ns < entry.effective_ns {
             return Destination::Lost;
         }
         let nodes = self.entries.len() as u32;
-        let mut in_turn = (0..nodes).map(|step| (self.turn + step) % nodes);
+        let mut candidates = (0..nodes).map(|step| (self.round_robin + step) % nodes);
         let is_known = |&node: &u32| self.entries[node as usize].takes_requests(at_ns);
-        // A node whose start has not been noticed is better than none.
-        let next = in_turn
+        // If no node is known to be up, use one whose start has not been noticed yet.
+        let next = candidates
             .clone()
             .find(is_known)
-            .or_else(|| in_turn.find(|&n| self.is_up(n)));
+            .or_else(|| candidates.find(|&n| self.is_up(n)));
         let Some(next) = next else {
             return Destination::Nowhere;
         };
-        self.turn = (next + 1) % nodes;
+        self.round_robin = (next + 1) % nodes;
         if next == node {
             Destination::Here
         } else {

@@ -1,4 +1,5 @@
-//! Clients that ask again ([`SessionsConfig`]), and which server had each of them last.
+//! Sessions ([`SessionsConfig`]): sequences of requests from one client, and the sticky routing
+//! that keeps them on one server.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +17,18 @@ use crate::node::counters::NodeCounters;
 use crate::node::traffic::Arrival;
 use crate::policy::view::Candidates;
 
-/// A session that is open, its key if that stays the same, and what has been said if that is remembered.
+/// The client's state of a session in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenSession {
     session: Session,
+    /// The key of the first request, if all requests of a session share it.
     key: Option<u64>,
+    /// The LLM conversation so far, if prompts include the history.
     conversation: Option<Conversation>,
 }
 
 impl OpenSession {
+    /// Starts the first session with the given number.
     pub const fn new(number: u32) -> Self {
         Self {
             session: Session { number, earlier: 0 },
@@ -33,22 +37,24 @@ impl OpenSession {
         }
     }
 
-    /// Makes a request one of this session, which may end with it.
+    /// Makes `request` the next request of this session. The session then ends with some
+    /// probability, and a new one with the same number begins.
     pub fn ask(&mut self, config: &SessionsConfig, request: &mut Arrival, stream: &mut Stream) {
         request.session = self.session;
         if config.keep_key || config.history {
             request.key = *self.key.get_or_insert(request.key);
         }
         if config.history {
-            // Those of clients that do not wait for their answers are under way when the run begins, each as far as a usual one is.
-            let is_old = self.session.earlier == 0 && config.count.is_some();
-            let goes_on = config
+            // Open-loop sessions are already in progress when the run starts. Their number of
+            // earlier requests is geometrically distributed, as in the steady state.
+            let predates_run = self.session.earlier == 0 && config.count.is_some();
+            let continue_probability = config
                 .requests
-                .filter(|_| is_old)
+                .filter(|_| predates_run)
                 .map_or(0.0, |mean| 1.0 - mean.recip());
-            let earlier = || libm::log(unit(mix(request.demand))) / libm::log(goes_on);
-            let begun = || Conversation::new(request.demand, (earlier() as u32).into());
-            request.demand = self.conversation.get_or_insert_with(begun).ask();
+            let earlier_requests = || libm::log(unit(mix(request.demand))) / libm::log(continue_probability);
+            let start_conversation = || Conversation::new(request.demand, (earlier_requests() as u32).into());
+            request.demand = self.conversation.get_or_insert_with(start_conversation).ask();
         }
         if config
             .requests
@@ -64,64 +70,72 @@ impl OpenSession {
     }
 }
 
-/// The sessions whose requests arrive at one node.
+/// The open-loop sessions whose requests arrive at one node.
 #[derive(Clone, Debug)]
 pub struct OpenSessions {
     config: SessionsConfig,
-    all: Vec<OpenSession>,
+    sessions: Vec<OpenSession>,
     stream: Stream,
 }
 
 impl OpenSessions {
+    /// Creates the sessions of `node`. Returns `None` unless the workload has a fixed number of
+    /// sessions.
     pub fn new(setup: &Setup, node: NodeId) -> Option<Self> {
         let config = setup.workload.sessions?;
         let count = config.count?;
         let mut numbers = setup.split.numbers_of(node.0, count);
         if numbers.is_empty() {
-            // Its share is less than one.
+            // The node's share rounds down to zero, but its requests still need a session.
             numbers.push(count + node.0);
         }
-        let all = numbers.into_iter().map(OpenSession::new).collect();
+        let sessions = numbers.into_iter().map(OpenSession::new).collect();
         Some(Self {
             config,
-            all,
+            sessions,
             stream: setup.node_stream(Purpose::Sessions, node),
         })
     }
 
+    /// Assigns each request to a random session.
     pub fn assign(&mut self, requests: &mut [Arrival]) {
         let Self {
             config,
-            all,
+            sessions,
             stream,
         } = self;
         for request in requests {
-            let place = below(stream, all.len() as u32);
-            all[place as usize].ask(config, request, stream);
+            let index = below(stream, sessions.len() as u32);
+            sessions[index as usize].ask(config, request, stream);
         }
     }
 }
 
-/// A session was sent to a server, or had an answer from it.
+/// A request of a session was sent to a server, or received a response from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Visit {
+    /// When the request was sent or the response arrived.
     pub at_ns: Nanos,
+    /// The session of the request.
     pub session: Session,
+    /// The server of the request.
     pub server: ServerId,
 }
 
-/// Where the last request of a session went.
+/// The binding of a session to the server of its last request.
 #[derive(Clone, Copy, Debug)]
-struct Stay {
+struct Binding {
     session: Session,
     server: ServerId,
-    /// When the server was selected [ns].
+    /// When the session was bound to the server.
     since_ns: Nanos,
+    /// When the session last used the server.
     last_ns: Nanos,
 }
 
-impl Stay {
-    fn lasts(&self, sticky: &StickyConfig, at_ns: Nanos) -> bool {
+impl Binding {
+    /// Returns whether the binding is within its idle timeout and its lifetime at `at_ns`.
+    fn is_valid(&self, sticky: &StickyConfig, at_ns: Nanos) -> bool {
         let is_within = |from_ns: Nanos, limit_ns: Option<Nanos>| {
             limit_ns.is_none_or(|limit_ns| at_ns < from_ns.saturating_add(limit_ns))
         };
@@ -129,19 +143,21 @@ impl Stay {
     }
 }
 
-/// The server of each session, by the session's number.
+/// The last server of each session, by session number. It models both the cookies of the clients
+/// and the stick table of a node.
 #[derive(Resource, Clone, Debug, Default)]
-pub struct LastServers(BTreeMap<u32, Stay>);
+pub struct LastServers(BTreeMap<u32, Binding>);
 
 impl LastServers {
-    /// Returns whether the last visit of the session was to another server; `None`: there was none.
+    /// Records a visit. Returns whether the session has moved to a different server, or `None` if
+    /// this is its first visit.
     pub fn note(&mut self, setup: &Setup, visit: &Visit) -> Option<bool> {
         let Visit {
             at_ns,
             session,
             server,
         } = *visit;
-        let mut stay = Stay {
+        let mut binding = Binding {
             session,
             server,
             since_ns: at_ns,
@@ -155,29 +171,32 @@ impl LastServers {
         if let Some(before) = before.filter(|before| before.server == server)
             && setup
                 .sticky
-                .is_none_or(|sticky| before.lasts(&sticky, at_ns))
+                .is_none_or(|sticky| before.is_valid(&sticky, at_ns))
         {
-            stay.since_ns = before.since_ns;
+            binding.since_ns = before.since_ns;
         }
-        self.0.insert(session.number, stay);
+        self.0.insert(session.number, binding);
         has_moved
     }
 }
 
-/// What a node knows of sessions.
+/// The session state of one node.
 #[derive(Clone, Debug, Default)]
 pub struct SessionNotes {
-    /// Its own table (`sticky.by = "table"`).
+    /// The node's stick table, which is used with `sticky.by = "table"`.
     table: LastServers,
-    /// Answers since the last quantum boundary: they bring cookies.
+    /// The responses since the last quantum boundary. They update the clients' cookies on the next
+    /// boundary.
     pub answered: Vec<Visit>,
 }
 
 impl SessionNotes {
+    /// Returns `None` if the workload has no sessions.
     pub fn new(setup: &Setup) -> Option<Box<Self>> {
         setup.workload.sessions.map(|_| Box::default())
     }
 
+    /// Records in the stick table, if the node uses one, that a request was sent to a server.
     pub fn send(&mut self, setup: &Setup, visit: &Visit) {
         if setup
             .sticky
@@ -187,7 +206,8 @@ impl SessionNotes {
         }
     }
 
-    /// The server that keeps a session, if the node may use it now. `cookies`: what the clients know.
+    /// Returns the server to which `session` is bound, if the binding is valid and the node may use
+    /// that server now. `cookies` holds the bindings that the clients present.
     pub fn keeper(
         &self,
         setup: &Setup,
@@ -196,38 +216,39 @@ impl SessionNotes {
         candidates: &Candidates<'_>,
     ) -> Option<ServerId> {
         let sticky = setup.sticky.as_ref()?;
-        let LastServers(known) = if sticky.by == StickyBy::Table {
+        let LastServers(bindings) = if sticky.by == StickyBy::Table {
             &self.table
         } else {
             cookies
         };
-        let stay = known
+        let binding = bindings
             .get(&session.number)
-            .filter(|stay| stay.session == session)?;
-        let server = stay.server.0;
-        let is_kept = stay.lasts(sticky, candidates.at_ns())
+            .filter(|binding| binding.session == session)?;
+        let server = binding.server.0;
+        let is_usable = binding.is_valid(sticky, candidates.at_ns())
             && (candidates.is_eligible(server, false)
                 || (sticky.draining == WhenDraining::Stay && candidates.only_drains(server)))
             && (sticky.when_full == WhenFull::Wait || candidates.has_room(server));
-        is_kept.then_some(stay.server)
+        is_usable.then_some(binding.server)
     }
 
-    /// The node has stopped. Clients keep their cookies.
+    /// Clears the stick table because the node has stopped. The clients keep their cookies.
     pub fn reset(&mut self) {
         self.table = LastServers::default();
     }
 }
 
-/// On a quantum boundary the clients know which servers have answered them since the last one.
+/// Updates the clients' cookies from the responses since the last quantum boundary, and counts the
+/// sessions that changed servers.
 pub fn tell_clients<'a>(
     setup: &Setup,
     cookies: &mut LastServers,
     nodes: impl Iterator<Item = (&'a mut SessionNotes, &'a mut NodeCounters)>,
 ) {
     let mut nodes: Vec<_> = nodes.collect();
-    let all = (0..).zip(&mut nodes);
+    let numbered = (0..).zip(&mut nodes);
     let visits =
-        all.flat_map(|(node, (notes, _))| notes.answered.drain(..).map(move |visit| (visit, node)));
+        numbered.flat_map(|(node, (state, _))| state.answered.drain(..).map(move |visit| (visit, node)));
     let mut visits: Vec<(Visit, usize)> = visits.collect();
     visits.sort_unstable();
     for (visit, node) in visits {

@@ -1,15 +1,16 @@
-//! Subsets ([`SubsetConfig`]): which of the available servers one load balancer knows and uses.
+//! Subsetting ([`SubsetConfig`]): each node knows and uses only some of the servers.
 //!
-//! The name service lists the configured servers and those added later, until they are removed. Whenever the list changes,
-//! each load balancer selects its servers again:
+//! Service discovery lists the initial servers and those added later, until they are removed.
+//! Whenever that list changes, each node recomputes its subset with one of these methods:
 //!
-//! * `random`: a new random sample. A change of one server replaces most servers of every load balancer.
-//! * `rendezvous` (gRPC A68): the servers with the smallest hashes of server and load balancer. A server that is removed
-//!   is replaced by one other, and nothing else changes.
-//! * `deterministic_aperture` (Finagle): servers and load balancers stand on a circle in an order that all share. Load
-//!   balancer `k` of `C` uses the slice `[k / C, k / C + w)`, with `w` a multiple of `1 / C` that holds at least
-//!   `aperture` servers. So every server is in the same number of slices. Those on the borders are in a slice by a part,
-//!   which random draws respect; policies that scan all servers use them fully.
+//! * `random` draws a new random sample, so a change of one server replaces most of every subset.
+//! * `rendezvous` (gRPC proposal A68) takes the servers with the smallest hash of server and node.
+//!   A removed server is replaced by one other server, and nothing else changes.
+//! * `deterministic_aperture` (Finagle) arranges servers and nodes on a ring, in an order that all
+//!   nodes share. Node `k` of `C` uses the slice `[k / C, k / C + w)`, where `w` is a multiple of
+//!   `1 / C` that covers at least `aperture` servers. Every server is therefore in the same number
+//!   of slices. A server at the edge of a slice is only partly in it. Random selection respects
+//!   that fraction, but policies that scan all servers use such a server fully.
 
 use super::sample;
 use crate::base::ids::NodeId;
@@ -20,16 +21,18 @@ use crate::config::setup::Setup;
 use crate::model::hashing::Hasher;
 use crate::policy::view::pool::Pool;
 
+/// Computes the subset of one node.
 #[derive(Clone, Debug)]
 pub struct Subset {
     config: SubsetConfig,
     node: u32,
-    /// Order in which it prefers servers.
+    /// The hash function that ranks the servers for rendezvous hashing.
     preference: Hasher,
     stream: Stream,
 }
 
 impl Subset {
+    /// Returns `None` if the scenario does not use subsets.
     pub fn new(setup: &Setup, node: NodeId) -> Option<Self> {
         Some(Self {
             config: setup.subset?,
@@ -39,6 +42,7 @@ impl Subset {
         })
     }
 
+    /// Selects the node's subset from the `listed` servers.
     pub fn pick(&mut self, setup: &Setup, mut listed: Vec<u32>) -> Pool {
         let mut sort = |hasher: &Hasher| {
             listed.sort_by_cached_key(|&server| (hasher.server(server, 0), server));
@@ -60,7 +64,7 @@ impl Subset {
     }
 }
 
-/// The list of the name service, sorted.
+/// Returns the servers that service discovery lists in `quantum`, sorted.
 pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
     let mut is_listed = vec![false; setup.servers as usize];
     is_listed[..setup.configured as usize].fill(true);
@@ -82,13 +86,14 @@ pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
         .collect()
 }
 
+/// Returns whether a server joins or leaves in `quantum`.
 pub fn changes_on(setup: &Setup, quantum: u64) -> bool {
     let changes = &setup.plan.servers;
     let from = changes.partition_point(|planned| planned.quantum < quantum);
-    let mut here = changes[from..]
+    let mut due = changes[from..]
         .iter()
         .take_while(|planned| planned.quantum == quantum);
-    here.any(|planned| matches!(planned.change, Change::Join | Change::Leave))
+    due.any(|planned| matches!(planned.change, Change::Join | Change::Leave))
 }
 
 #[cfg(test)]
@@ -97,7 +102,7 @@ mod tests {
     use crate::policy::view::pool::Slice;
     use crate::report::columns::fixture;
 
-    /// What each of `nodes` load balancers selects.
+    /// Returns the subset of each node.
     fn pools(config: SubsetConfig, nodes: u32, seed: u64, servers: u32) -> Vec<Pool> {
         let mut scenario = fixture::scenario();
         (scenario.subset, scenario.nodes.count, scenario.seed) = (Some(config), nodes, seed);
@@ -108,8 +113,9 @@ mod tests {
             .collect()
     }
 
-    /// Published: the number of load balancers per server has the coefficient of variation
-    /// `sqrt((1 - s / n) n / (C s))`. Its mean square over 60 seeds has a standard error of 2 %.
+    /// The published coefficient of variation of the number of nodes per server is `sqrt((1 - s /
+    /// n) n / (C s))`, for `C` nodes, `n` servers and subsets of size `s`. Its mean square over 60
+    /// seeds has a standard error of 2%.
     #[test]
     fn random_subsets_spread_connections_as_published() {
         for (size, cv) in [(5, 0.436), (25, 0.173)] {
@@ -132,16 +138,17 @@ mod tests {
                         .sum::<f64>()
                         / 99.0
                 };
-                let found = ((0..60).map(variance).sum::<f64>() / 60.0).sqrt() / mean;
+                let actual = ((0..60).map(variance).sum::<f64>() / 60.0).sqrt() / mean;
                 assert!(
-                    (found / cv - 1.0).abs() < 0.06,
-                    "{config:?}: {found} for {cv}"
+                    (actual / cv - 1.0).abs() < 0.06,
+                    "{config:?}: {actual} for {cv}"
                 );
             }
         }
     }
 
-    /// The parts that all load balancers have of a server add up to the same for every server.
+    /// The fractions of a server in the slices of all nodes add up to the same total for every
+    /// server.
     #[test]
     fn apertures_cover_the_circle_evenly() {
         for (nodes, servers, aperture) in [
@@ -161,12 +168,12 @@ mod tests {
                     length,
                 } = pool.slice.unwrap();
                 for point in from..from + length {
-                    let place = (point / piece) as usize % pool.members.len();
-                    parts[pool.members[place] as usize] += 1;
+                    let index = (point / piece) as usize % pool.members.len();
+                    parts[pool.members[index] as usize] += 1;
                 }
                 assert!(pool.members.len() >= aperture.min(servers) as usize);
             }
-            // So many slices over every point, each `nodes` fractions of a server.
+            // Every point is covered by `width` slices, and a server spans `nodes` points.
             let width = (aperture * nodes).div_ceil(servers).min(nodes);
             assert_eq!(
                 parts,

@@ -1,4 +1,4 @@
-//! Distributes the requests of a trace to the load balancers, which take turns.
+//! Reads the requests of a trace and distributes them among the nodes.
 
 use bevy_ecs::prelude::Resource;
 
@@ -8,29 +8,35 @@ use crate::config::{Arrivals, Scenario};
 use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::model::split::Split;
 
+/// The reason why a run could not start or finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RunError {
+    /// The trace is unreadable or invalid. The value describes the problem.
     #[error("cannot read the trace: {0}")]
     Trace(String),
+    /// The scenario replays a trace, but the caller did not provide one.
     #[error("the scenario's arrivals are a trace, and no trace was given")]
     NoTrace,
-    /// The run was ended because it would have filled the memory.
+    /// The run was aborted because it would have run out of memory. The value is the full message.
     #[error("{0}")]
     Memory(String),
 }
 
+/// Reads a trace one record ahead of the simulation. It is empty if the scenario has no trace.
 #[derive(Resource, Default)]
 pub struct TraceFeed {
     source: Option<Box<dyn TraceSource>>,
     next: Option<TraceRecord>,
-    /// Of the records before `next`.
+    /// The number of records before `next`.
     count: u64,
     error: Option<RunError>,
 }
 
 impl TraceFeed {
+    /// Reads the first record from `source`, if the scenario replays a trace.
+    ///
     /// # Errors
-    /// When the trace is missing, its first record cannot be read, or it comes after the end of the run.
+    /// The trace is missing, or its first record is unreadable or lies after the end of the run.
     pub fn new(
         scenario: &Scenario,
         source: Option<Box<dyn TraceSource>>,
@@ -47,6 +53,8 @@ impl TraceFeed {
         feed.take_error().map_or(Ok(feed), Err)
     }
 
+    /// Passes each record before `end_ns` to the [`Traffic`] of the node that `split` assigns to
+    /// it.
     pub fn feed(&mut self, split: &Split, end_ns: Nanos, traffic: &mut [Traffic]) {
         while let Some(record) = self.next.filter(|record| record.at_ns < end_ns) {
             traffic[split.node_of(self.count, record.at_ns) as usize].feed(record);
@@ -55,10 +63,12 @@ impl TraceFeed {
         }
     }
 
+    /// Returns the time of the next record, or `None` at the end of the trace.
     pub fn next_ns(&self) -> Option<Nanos> {
         self.next.map(|record| record.at_ns)
     }
 
+    /// Takes the error that ended the trace early, if any.
     pub fn take_error(&mut self) -> Option<RunError> {
         self.error.take()
     }

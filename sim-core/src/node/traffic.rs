@@ -1,4 +1,4 @@
-//! The requests that arrive at one load balancer.
+//! Generates the requests that arrive at one node.
 
 use std::collections::VecDeque;
 
@@ -15,51 +15,59 @@ use crate::model::arrivals::{ArrivalProcess, TraceRecord};
 use crate::model::key_popularity::KeySampler;
 use crate::model::session::Session;
 
+/// The source of the requests of one node.
 #[derive(Component, Debug)]
 pub struct Traffic {
-    /// `None`: the requests come from a trace.
+    /// The open-loop arrival process, or `None` if the requests come from a trace.
     process: Option<ArrivalProcess>,
-    /// This node's share of the trace, as far as it has been read.
+    /// The records of the trace that were assigned to this node and have not arrived yet.
     trace: VecDeque<TraceRecord>,
     next_ns: Nanos,
     demand: Stream,
     keys: Option<(KeySampler, Stream)>,
     sessions: Option<OpenSessions>,
     node: u32,
-    /// Requests of the present tick for nodes that are down, with those nodes.
-    handed: Vec<(u32, Arrival)>,
+    /// Requests of the current tick that come from failover or from a calling tier, each preceded
+    /// by its original node.
+    injected: Vec<(u32, Arrival)>,
+    /// The node's closed-loop clients, if the workload has any.
     pub clients: Option<Box<Clients>>,
 }
 
+/// A request that arrives at a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Arrival {
+    /// When the request arrives.
     pub at_ns: Nanos,
-    /// Demand bits, or service time [ns].
+    /// The random bits that determine the request's work, or its service time in nanoseconds if a
+    /// trace specifies it.
     pub demand: u64,
-    /// 0 where requests have no keys.
+    /// The key of the request, or 0 if the workload has no keys.
     pub key: u64,
+    /// The session of the request. In a called tier, it identifies the caller.
     pub session: Session,
 }
 
 impl Traffic {
+    /// Creates the traffic source of `node`, without closed-loop clients.
     pub fn new(setup: &Setup, arrivals: &Arrivals, node: NodeId) -> Self {
         let Setup {
             seed, replication, ..
         } = *setup;
-        // Servers of another fleet are the clients.
+        // A called tier gets its requests only from the servers of the calling tier.
         let arrivals = if setup.callers.is_some() {
             &Arrivals::Nothing
         } else {
             arrivals
         };
-        let coming_back = setup.plan.reconnects.iter().flat_map(|own| {
-            let gap_ns = own.within_ns / Nanos::from(own.clients.max(1));
-            let clients = setup.split.numbers_of(node.0, own.clients).into_iter();
-            clients.map(move |client| own.at_ns + Nanos::from(client) * gap_ns)
+        let reconnect_times = setup.plan.reconnects.iter().flat_map(|fault| {
+            let gap_ns = fault.within_ns / Nanos::from(fault.clients.max(1));
+            let clients = setup.split.numbers_of(node.0, fault.clients).into_iter();
+            clients.map(move |client| fault.at_ns + Nanos::from(client) * gap_ns)
         });
         let process = || {
             ArrivalProcess::new(arrivals, &setup.split, node, seed, replication)
-                .with(coming_back.collect())
+                .with(reconnect_times.collect())
         };
         let mut traffic = Self {
             process: (!matches!(arrivals, Arrivals::Trace(_))).then(process),
@@ -71,30 +79,34 @@ impl Traffic {
                 .map(|keys| (keys, setup.node_stream(Purpose::Keys, node))),
             sessions: OpenSessions::new(setup, node),
             node: node.0,
-            handed: Vec::new(),
+            injected: Vec::new(),
             clients: None,
         };
         traffic.advance();
         traffic
     }
 
-    /// `Nanos::MAX`: no request is known.
+    /// Returns the time of the next open-loop or trace arrival, or `Nanos::MAX` if none is known.
     pub const fn next_ns(&self) -> Nanos {
         self.next_ns
     }
 
+    /// Returns when a closed-loop client sends its next request, or `Nanos::MAX` if none is
+    /// scheduled.
     pub fn next_client_ns(&self) -> Nanos {
         self.clients
             .as_ref()
             .map_or(Nanos::MAX, |clients| clients.next_ns())
     }
 
+    /// Returns whether [`Self::take_before`] would yield no request before `end_ns`.
     pub const fn is_quiet_before(&self, end_ns: Nanos) -> bool {
-        self.next_ns >= end_ns && self.handed.is_empty()
+        self.next_ns >= end_ns && self.injected.is_empty()
     }
 
-    /// Takes all requests that arrive before `end_ns`, in order. Not inlined, so that its loops keep the states of the
-    /// random streams in registers.
+    /// Appends all requests that arrive before `end_ns` to `out`, in time order. Requests of
+    /// closed-loop clients are not included.
+    // Not inlined, so that the loops can keep the state of the random streams in registers.
     #[inline(never)]
     pub fn take_before(&mut self, end_ns: Nanos, out: &mut Vec<Arrival>) {
         let from = out.len();
@@ -105,7 +117,7 @@ impl Traffic {
                     ..Arrival::default()
                 });
             });
-            // A second loop: the states of two streams do not fit into the registers.
+            // This is a separate loop because the registers cannot hold the state of two streams.
             let mut bits = self.demand.clone();
             out[from..]
                 .iter_mut()
@@ -124,24 +136,26 @@ impl Traffic {
             let arrival = self.take_with_details();
             out.push(arrival);
         }
-        if !self.handed.is_empty() {
-            self.merge_handed(from, out);
+        if !self.injected.is_empty() {
+            self.merge_injected(from, out);
         }
     }
 
-    /// Adds a request of the present tick that was meant for the node `origin`, in the order of time, then origin.
+    /// Adds a request of the current tick that was originally sent to the node `origin`.
+    /// [`Self::take_before`] merges it with the others by time and then origin.
     pub fn hand(&mut self, origin: u32, arrival: Arrival) {
-        self.handed.push((origin, arrival));
+        self.injected.push((origin, arrival));
     }
 
     #[cold]
-    fn merge_handed(&mut self, from: usize, out: &mut Vec<Arrival>) {
-        let Self { node, handed, .. } = self;
-        handed.extend(out.drain(from..).map(|arrival| (*node, arrival)));
-        handed.sort_by_key(|&(origin, arrival)| (arrival.at_ns, origin));
-        out.extend(handed.drain(..).map(|(_, arrival)| arrival));
+    fn merge_injected(&mut self, from: usize, out: &mut Vec<Arrival>) {
+        let Self { node, injected, .. } = self;
+        injected.extend(out.drain(from..).map(|arrival| (*node, arrival)));
+        injected.sort_by_key(|&(origin, arrival)| (arrival.at_ns, origin));
+        out.extend(injected.drain(..).map(|(_, arrival)| arrival));
     }
 
+    /// Removes and returns the arrival at [`Self::next_ns`].
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
     pub fn take(&mut self) -> Arrival {
@@ -156,16 +170,17 @@ impl Traffic {
         self.take_with_details()
     }
 
+    /// The general case of [`Self::take`], which supports keys, sessions and traces.
     fn take_with_details(&mut self) -> Arrival {
         let bits = self.demand.next_u64();
-        let drawn = self
+        let random_key = self
             .keys
             .as_mut()
             .map_or(0, |(keys, stream)| keys.draw(stream));
         let mut arrival = Arrival {
             at_ns: self.next_ns,
             demand: bits,
-            key: drawn,
+            key: random_key,
             ..Arrival::default()
         };
         if let Some(record) = self.trace.pop_front() {
@@ -173,7 +188,7 @@ impl Traffic {
             if let Some(prompt) = record.prompt {
                 arrival.demand = u64::from(prompt) << 32;
             }
-            arrival.key = record.key.unwrap_or(drawn);
+            arrival.key = record.key.unwrap_or(random_key);
         }
         if let Some(sessions) = &mut self.sessions {
             sessions.assign(std::slice::from_mut(&mut arrival));
@@ -182,7 +197,7 @@ impl Traffic {
         arrival
     }
 
-    /// Appends a record of a trace; records come in order.
+    /// Appends a record of the trace. Records must be appended in time order.
     pub fn feed(&mut self, record: TraceRecord) {
         self.trace.push_back(record);
         self.advance();

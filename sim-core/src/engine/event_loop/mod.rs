@@ -31,12 +31,12 @@ use crate::messages::Dispatch;
 use crate::node::traffic::Arrival;
 use crate::policy::view::Freshness;
 
-/// From this mean number of arrivals per tick on, a fleet uses the schedules. They process a tick
-/// in batches, which then pays for their fixed cost.
+/// A fleet with at least this many arrivals per tick on average uses the schedules. They process a
+/// tick in batches, which then outweighs their fixed cost.
 const MAX_ARRIVALS_PER_TICK: f64 = 8.0;
-/// The most nodes in the general loop, which scans them after every wakeup.
+/// The maximum number of nodes in the general loop, which scans them after every wakeup.
 const MAX_NODES: u32 = 128;
-/// The most nodes on the fast path, which scans them for every request.
+/// The maximum number of nodes on the fast path, which scans them for every request.
 const MAX_NODES_FAST_PATH: u32 = 16;
 /// The mean number of arrivals in one slot of the timing wheels on the fast path. Longer slots are
 /// opened less often but take longer to sort.
@@ -44,7 +44,8 @@ const ARRIVALS_PER_SLOT_FAST_PATH: f64 = 8.0;
 /// The mean number of arrivals in one slot in the general loop, where a request has more messages.
 const ARRIVALS_PER_SLOT: f64 = 5.0;
 
-/// Whether the fleet is small enough for the event loop and uses only features that it supports.
+/// Returns whether the fleet is small enough for the event loop and uses only features that it
+/// supports.
 pub fn supports(scenario: &Scenario, setup: &Setup) -> bool {
     setup.plan.nodes.is_empty()
         && setup.plan.links.is_empty()
@@ -54,7 +55,7 @@ pub fn supports(scenario: &Scenario, setup: &Setup) -> bool {
         && scenario.arrivals_per_s() * seconds(setup.ticks.tick_ns) < MAX_ARRIVALS_PER_TICK
 }
 
-/// Whether the event loop can use its fast path, provided that the request rules allow it.
+/// Returns whether the event loop can use its fast path, provided that the request rules allow it.
 /// Attempts must arrive in the order of sending, at servers that have no events of their own.
 pub fn supports_fast_path(scenario: &Scenario, setup: &Setup) -> bool {
     !setup.all_need_events
@@ -66,18 +67,18 @@ pub fn supports_fast_path(scenario: &Scenario, setup: &Setup) -> bool {
 /// The state of the event loop between its steps.
 #[derive(Resource, Debug)]
 pub struct EventLoop {
-    /// No event and no control step comes before this time [ns].
+    /// A lower bound for the time of the next event or control step.
     pub next_ns: Nanos,
-    /// On the fast path: attempts that arrive after the next control step, with their arrival
-    /// times [ns], in order.
+    /// On the fast path, the attempts that arrive after the next control step. Each is preceded by
+    /// its arrival time, and they are in that order.
     pub sent: VecDeque<(Nanos, Dispatch)>,
     /// The slot of the timing wheels after the one that is open.
     next_slot: u64,
-    /// The shortest network delay [ns].
+    /// The shortest network delay.
     min_delay_ns: Nanos,
-    /// How far the servers may run ahead of the nodes [ns].
+    /// How far the servers may run ahead of the nodes.
     lookahead_ns: Nanos,
-    /// The earliest wakeup of any node [ns], and that node.
+    /// The earliest wakeup time of any node, and that node.
     next_wakeup: (Nanos, u32),
     /// Requests from the calling tier in order of arrival, each with its node.
     calls: VecDeque<(Arrival, u32)>,
@@ -189,10 +190,15 @@ pub struct EventLoopParams<'w, 's> {
 
 /// A fleet that the event loop has borrowed: its resources, and its components as slices.
 pub struct EventLoopFleet<'w> {
+    /// The parameters of the run.
     pub setup: &'w mut Setup,
+    /// The current tick.
     pub clock: &'w mut Clock,
+    /// When the next control step is due.
     pub next_due: &'w mut NextDue,
+    /// The state that the event loop keeps between steps.
     pub event_loop: &'w mut EventLoop,
+    /// The buffers of the only task.
     pub workers: &'w mut Workers,
     links: &'w Links,
     statuses: &'w mut NodeStatuses,
@@ -202,14 +208,18 @@ pub struct EventLoopFleet<'w> {
     oracle: &'w mut OracleState,
     recorders: &'w mut Recorders,
 
+    /// The servers, in a single shard.
     pub servers: &'w mut [Servers],
     responses: &'w mut [Responses],
     heartbeats: &'w mut [Heartbeats],
 
+    /// When each node next has work to do.
     pub wakeups: &'w mut [NextWakeup],
     views: &'w mut [View],
     indexes: &'w mut [SelectionIndex],
+    /// The request source of each node.
     pub traffic: &'w mut [Traffic],
+    /// The open requests of each node.
     pub in_flight: &'w mut [InFlight],
     health: &'w mut [HealthRules],
     streams: &'w mut [NodeStreams],
@@ -221,6 +231,7 @@ pub struct EventLoopFleet<'w> {
 }
 
 impl<'w> EventLoopFleet<'w> {
+    /// Turns the system parameters into plain references and slices.
     pub fn new(params: EventLoopParams<'w, '_>) -> Self {
         let (servers, responses, heartbeats) = columns(params.shards);
         let (
@@ -258,7 +269,7 @@ impl<'w> EventLoopFleet<'w> {
         }
     }
 
-    /// Does what the control schedule does, if it is due.
+    /// Runs the equivalent of the control schedule, if it is due.
     pub fn run_control(&mut self) {
         if !self.clock.control_is_due {
             return;

@@ -13,8 +13,8 @@ use crate::node::traffic::Traffic;
 impl EventLoopFleet<'_> {
     /// Processes the request events before the next control step.
     ///
-    /// In a multi-tier run, it also stops at `until_ns`, from when on another fleet can affect this
-    /// one, and one network delay after it has produced a message for another fleet.
+    /// In a multi-tier run, it also stops at `until_ns`, after which another fleet can affect this
+    /// one. It likewise stops one network delay after it has produced a message for another fleet.
     pub fn run_requests(&mut self, until_ns: Nanos) {
         if self.setup.needs_general_loop {
             self.run_general_loop(until_ns);
@@ -46,7 +46,7 @@ impl EventLoopFleet<'_> {
             next_due.control_at(clock.quantum_after(at_ns));
             clock.next_tick_ns(next_due)
         };
-        // No server may be past the end of the run when the last request triggers it.
+        // The last request can end the run, and no server may be past that time.
         let may_end = setup.calls_its_end() && clock.now_ns() >= setup.window_end_ns;
         let lookahead_ns = if may_end { 0 } else { state.lookahead_ns };
         loop {
@@ -213,7 +213,7 @@ impl EventLoopFleet<'_> {
     }
 }
 
-/// The earliest of the times of all nodes [ns], and the first node that has it.
+/// Returns the earliest of the nodes' times, and the first node that has it.
 #[inline]
 fn earliest(times_ns: impl Iterator<Item = Nanos>) -> (Nanos, u32) {
     times_ns.zip(0..).fold(

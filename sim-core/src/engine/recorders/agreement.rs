@@ -8,6 +8,7 @@ use crate::model::result::MembershipResult;
 use crate::node::member::Cluster;
 use crate::node::roster::{MembershipChange, NodeStatuses};
 
+/// Tracks each membership change until all nodes know about it.
 #[derive(Clone, Debug, Default)]
 pub struct Agreement {
     /// The changes that are not known yet, each with the first node that may not have seen it.
@@ -16,20 +17,22 @@ pub struct Agreement {
 }
 
 impl Agreement {
+    /// Starts to track a change. It supersedes any pending change of the same node.
     pub fn expect(&mut self, new: MembershipChange) {
         self.pending.retain(|(change, _)| {
-            let is_overtaken = change.node == new.node;
-            self.result.changes_missed += u64::from(is_overtaken && !change.is_first);
-            !is_overtaken
+            let is_superseded = change.node == new.node;
+            self.result.changes_missed += u64::from(is_superseded && !change.is_first);
+            !is_superseded
         });
         self.pending.push((new, 0));
     }
 
+    /// Records the changes that all nodes have seen by `quantum`.
     pub fn update(
         &mut self,
         setup: &Setup,
         quantum: u64,
-        roster: &NodeStatuses,
+        statuses: &NodeStatuses,
         nodes: &[Cluster],
     ) {
         let Self { pending, result } = self;
@@ -45,7 +48,7 @@ impl Agreement {
             } = *change;
             let knows = |observer: u32| {
                 observer == node
-                    || !roster.is_up(observer)
+                    || !statuses.is_up(observer)
                     || nodes[observer as usize].takes_for_live(node) == is_here
             };
             while *observer < setup.nodes && knows(*observer) {
@@ -53,10 +56,10 @@ impl Agreement {
             }
             let is_known = *observer == setup.nodes;
             if is_known && !is_first {
-                let took_ns = (quantum - since) * setup.ticks.quantum_ns;
+                let elapsed_ns = (quantum - since) * setup.ticks.quantum_ns;
                 result.changes_known += 1;
-                result.known_sum_ns += u128::from(took_ns);
-                result.known_max_ns = result.known_max_ns.max(took_ns);
+                result.known_sum_ns += u128::from(elapsed_ns);
+                result.known_max_ns = result.known_max_ns.max(elapsed_ns);
             }
             !is_known
         });
@@ -65,6 +68,7 @@ impl Agreement {
         }
     }
 
+    /// Returns the result. Changes that are still pending count as missed.
     pub fn finish(mut self) -> MembershipResult {
         let missed = self
             .pending

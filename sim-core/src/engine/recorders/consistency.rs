@@ -14,34 +14,38 @@ use crate::config::setup::Setup;
 use crate::model::result::{Bin, ConsistencyResult};
 use crate::policy::view::View;
 
-/// Most nodes compared in pairs.
-const COMPARED_NODES: usize = 32;
-/// Servers to watch per sample.
-const WATCHES: u32 = 2;
-/// Most servers watched at the same time.
-const WATCHES_MAX: usize = 1_024;
+/// The maximum number of nodes whose views are compared. The cost grows with its square.
+const MAX_COMPARED_NODES: usize = 32;
+/// The number of servers that each sample starts to watch.
+const WATCHES_PER_SAMPLE: u32 = 2;
+/// The maximum number of concurrent watches.
+const MAX_WATCHES: usize = 1_024;
 
-/// Instead of the version of an unknown server; above all real versions.
+/// The placeholder version of a server that a node does not know. It is above all real versions.
 const UNKNOWN: u32 = u32::MAX;
 
+/// Measures the divergence and the convergence time of the nodes' views.
 #[derive(Clone, Debug, Default)]
 pub struct Consistency {
     result: ConsistencyResult,
     watches: Vec<Watch>,
 }
 
+/// Follows the next heartbeat of one server until it has reached all nodes.
 #[derive(Clone, Copy, Debug)]
 struct Watch {
     server: u32,
-    /// Newest version that a node knew when the watch began.
-    above: u32,
-    /// The first newer version, and the quantum in which a node first knew it.
+    /// The newest version that any node held when the watch began.
+    baseline: u32,
+    /// The first newer version, and the quantum in which a node first held it.
     change: Option<(u32, u64)>,
-    /// All nodes before this one have known it.
+    /// The first node that may not hold that version yet.
     node: usize,
 }
 
 impl Consistency {
+    /// Compares the sampled servers in pairs of `views`, and adds the differences to `bin`. They
+    /// also count toward the result if `in_window`.
     pub(super) fn compare(
         &mut self,
         views: &[&View],
@@ -49,7 +53,7 @@ impl Consistency {
         in_window: bool,
         bin: &mut Bin,
     ) {
-        let stride = views.len().div_ceil(COMPARED_NODES).max(1);
+        let stride = views.len().div_ceil(MAX_COMPARED_NODES).max(1);
         let versions = |view: &&View| -> Vec<u32> {
             plan.servers
                 .iter()
@@ -57,14 +61,14 @@ impl Consistency {
                 .collect()
         };
         let versions: Vec<Vec<u32>> = views.iter().step_by(stride).map(versions).collect();
-        for (i, one) in versions.iter().enumerate() {
-            for other in &versions[..i] {
-                // Without branches, so that the compiler uses vector instructions.
+        for (i, left) in versions.iter().enumerate() {
+            for right in &versions[..i] {
+                // This loop has no branches, so that the compiler can vectorize it.
                 let (mut both, mut differ) = (0_u32, 0_u32);
-                for (&one, &other) in one.iter().zip(other) {
-                    let known = u32::from(one != UNKNOWN) & u32::from(other != UNKNOWN);
+                for (&left, &right) in left.iter().zip(right) {
+                    let known = u32::from(left != UNKNOWN) & u32::from(right != UNKNOWN);
                     both += known;
-                    differ += known & u32::from(one != other);
+                    differ += known & u32::from(left != right);
                 }
                 let (servers, differs) = (u64::from(both), u64::from(differ));
                 bin.view_compared += servers;
@@ -86,17 +90,17 @@ impl Consistency {
         if setup.nodes < 2 || !setup.has_reports {
             return;
         }
-        for i in 0..WATCHES.min(setup.planned) {
+        for i in 0..WATCHES_PER_SAMPLE.min(setup.planned) {
             let sample = quantum / setup.sample_quanta;
-            let step = u64::from(setup.planned / WATCHES).max(1);
+            let step = u64::from(setup.planned / WATCHES_PER_SAMPLE).max(1);
             let server = ((sample + u64::from(i) * step) % u64::from(setup.planned)) as u32;
-            let above = (0..setup.nodes as usize)
+            let baseline = (0..setup.nodes as usize)
                 .filter_map(|node| held(node, server))
                 .max();
-            if let Some(above) = above.filter(|_| self.watches.len() < WATCHES_MAX) {
+            if let Some(baseline) = baseline.filter(|_| self.watches.len() < MAX_WATCHES) {
                 self.watches.push(Watch {
                     server,
-                    above,
+                    baseline,
                     change: None,
                     node: 0,
                 });
@@ -104,8 +108,9 @@ impl Consistency {
         }
     }
 
-    /// Advances the watches. `newest(server)` returns the version of its latest heartbeat. The
-    /// oracle uses higher versions.
+    /// Advances the watches. `newest(server)` returns the version of the server's latest heartbeat,
+    /// which is ignored with an oracle because it uses higher versions. `held(node, server)`
+    /// returns the version that a node holds.
     pub fn update(
         &mut self,
         setup: &Setup,
@@ -117,11 +122,11 @@ impl Consistency {
         let nodes = setup.nodes as usize;
         watches.retain_mut(|watch| {
             if watch.change.is_none() {
-                if !setup.reports.oracle && newest(watch.server) <= watch.above {
+                if !setup.reports.oracle && newest(watch.server) <= watch.baseline {
                     return true;
                 }
                 let known = (0..nodes).filter_map(|node| held(node, watch.server));
-                let first = known.filter(|&version| version > watch.above).min();
+                let first = known.filter(|&version| version > watch.baseline).min();
                 watch.change = first.map(|version| (version, quantum));
             }
             let Some((version, since)) = watch.change else {
@@ -142,6 +147,7 @@ impl Consistency {
         });
     }
 
+    /// Returns the result, including the number of heartbeats that had not reached all nodes.
     pub fn finish(self) -> ConsistencyResult {
         let unfinished = self
             .watches

@@ -1,4 +1,5 @@
-//! Frames: the state of every server at the end of each interval, and what happened in it.
+//! Records frames for animations. A frame holds the state of every server at the end of an
+//! interval, and the request counts of that interval.
 
 use std::collections::VecDeque;
 
@@ -13,14 +14,16 @@ use crate::node::requests::InFlight;
 use crate::policy::view::View;
 use crate::server::{Servers, Snapshot};
 
+/// Produces one [`Frame`] per interval.
 #[derive(Clone, Debug)]
 pub struct FrameRecorder {
-    /// Length of an interval [quanta].
+    /// The length of an interval, in quanta.
     pub quanta: u64,
     start_ns: Nanos,
     /// The request counts at the start of the interval.
     counts: Counts,
-    /// Attempts that each server had received at the start of the interval (modulo 2^32).
+    /// The number of attempts that each server had received at the start of the interval. It wraps
+    /// around.
     arrivals: Vec<u32>,
     /// The cumulative latencies at the end of each interval of the last second.
     latencies: VecDeque<RecentTable>,
@@ -29,7 +32,7 @@ pub struct FrameRecorder {
 }
 
 impl FrameRecorder {
-    /// `interval_ns` must be a multiple of the quantum.
+    /// Creates a recorder. `interval_ns` must be a positive multiple of the quantum.
     pub fn new(setup: &Setup, interval_ns: Nanos) -> Self {
         let quanta = interval_ns / setup.ticks.quantum_ns;
         assert!(quanta > 0, "a frame is at least a quantum long");
@@ -97,8 +100,8 @@ impl FrameRecorder {
         }
     }
 
-    /// The latencies of the requests that ended in the last second. Requests that were open for the
-    /// whole second count with their latency so far, so that a stall is visible.
+    /// Returns the latencies of the requests that ended in the last second. Requests that were open
+    /// for the whole second count with their latency so far, so that a stall is visible.
     fn last_second(
         &mut self,
         now_ns: Nanos,

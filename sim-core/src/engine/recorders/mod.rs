@@ -29,8 +29,11 @@ const VIEW_SAMPLES: u32 = 4_096;
 /// The state of one node when a sample is taken.
 #[derive(Clone, Copy)]
 pub struct NodeSample<'a> {
+    /// What the node knows about the servers.
     pub view: &'a View,
+    /// What the node knows about the other nodes.
     pub cluster: &'a Cluster,
+    /// The node's cumulative counters.
     pub counters: &'a NodeCounters,
     /// The number of requests that wait at the node.
     pub queued: usize,
@@ -39,23 +42,28 @@ pub struct NodeSample<'a> {
 /// The result so far, and the state of the measurements that are in progress.
 #[derive(Resource, Clone, Debug, Default)]
 pub struct Recorders {
+    /// The parts of the result that are recorded during the run.
     pub result: RunResult,
-    /// Sums up to the last sample of the time series.
+    /// The cumulative counts at the last sample of the time series.
     totals: Bin,
-    /// The latencies up to the last sample.
+    /// The cumulative latencies at the last sample.
     latencies: RecentTable,
+    /// Measures how much the views of the nodes differ.
     pub consistency: Consistency,
+    /// Measures how quickly membership changes spread.
     pub agreement: Agreement,
-    /// `None` unless the caller asked for frames.
+    /// The frame recorder, or `None` unless the caller asked for frames.
     pub frames: Option<FrameRecorder>,
-    /// Largest share of one server in a heartbeat interval since the last sample [millionths].
+    /// The largest fraction of attempts that one server received in any heartbeat interval since
+    /// the last sample, in parts per million.
     herd_max_ppm: u64,
 }
 
 impl Recorders {
-    /// Records one heartbeat interval, in which the busiest server got `most` of `total` attempts.
-    pub fn record_herding(&mut self, setup: &Setup, at_ns: Nanos, most: u32, total: u64) {
-        let Some(share_ppm) = (u64::from(most) * 1_000_000).checked_div(total) else {
+    /// Records one heartbeat interval, in which the busiest server got `busiest` of `total`
+    /// attempts.
+    pub fn record_herding(&mut self, setup: &Setup, at_ns: Nanos, busiest: u32, total: u64) {
+        let Some(share_ppm) = (u64::from(busiest) * 1_000_000).checked_div(total) else {
             return;
         };
         self.herd_max_ppm = self.herd_max_ppm.max(share_ppm);
@@ -73,7 +81,7 @@ impl Recorders {
         quantum: u64,
         servers: &[Snapshot],
         nodes: &[NodeSample<'_>],
-        roster: &NodeStatuses,
+        statuses: &NodeStatuses,
         latencies: &RecentTable,
     ) {
         let now_ns = quantum * setup.ticks.quantum_ns;
@@ -87,10 +95,10 @@ impl Recorders {
         }
         let up = (0..)
             .zip(nodes)
-            .filter(|&(id, _)| roster.is_up(id))
+            .filter(|&(id, _)| statuses.is_up(id))
             .map(|(_, node)| node.cluster);
         sample_members(setup, up, &mut bin);
-        let running = (0..).zip(nodes).filter(|&(id, _)| roster.is_running(id));
+        let running = (0..).zip(nodes).filter(|&(id, _)| statuses.is_running(id));
         let views: Vec<&View> = running.map(|(_, node)| node.view).collect();
         let plan = SamplePlan::new(setup, quantum);
         self.consistency.compare(&views, &plan, in_window, &mut bin);
@@ -100,7 +108,7 @@ impl Recorders {
                 active, waiting, ..
             } = servers[server.index()];
             let state = &view.states[server];
-            // In the future if the clock of the server is fast.
+            // The timestamp is in the future if the server's clock is fast.
             let sent_ns = u64::from(view.stamp(server)).saturating_mul(setup.ticks.quantum_ns);
             let age_ns = now_ns.saturating_sub(sent_ns);
             bin.view_age_sum_ns += u128::from(age_ns);
@@ -118,7 +126,7 @@ impl Recorders {
         self.result.series.push(bin);
     }
 
-    /// What the nodes have counted since the last sample.
+    /// Returns a bin with what the nodes have counted since the last sample.
     fn count(&mut self, nodes: &[NodeSample<'_>]) -> Bin {
         let mut totals = Bin::default();
         for NodeSample { counters, .. } in nodes {
@@ -191,7 +199,7 @@ impl SamplePlan {
         }
     }
 
-    /// The sampled views, each with the servers that it knows.
+    /// Returns the sampled pairs of a view and a server that the view knows.
     fn known<'a>(&'a self, views: &'a [&View]) -> impl Iterator<Item = (&'a View, ServerId)> {
         let views = views.iter().step_by(self.node_stride);
         let pairs = views.flat_map(|view| self.servers.iter().map(move |&server| (*view, server)));

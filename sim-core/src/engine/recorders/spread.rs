@@ -1,23 +1,24 @@
-//! How requests are spread over the servers at a moment.
+//! Measures how evenly the requests are spread over the servers at one instant.
 
 use crate::model::result::SpreadResult;
 use crate::server::Snapshot;
 
-/// Only servers that take new requests count.
+/// Adds one sample to `result`: the ratio of the highest load to the mean, and whether a request is
+/// queued while another server has a free slot. Only servers that accept new requests count.
 pub fn record(servers: &[Snapshot], result: &mut SpreadResult) {
     let servers = servers.iter().filter(|server| server.takes_requests());
     let loads = servers
         .clone()
         .map(|server| u128::from(server.active + server.waiting));
     let (count, requests) = (loads.clone().count() as u128, loads.clone().sum::<u128>());
-    let most_ppm = loads.max().unwrap_or(0) * count * 1_000_000;
+    let scaled_max_ppm = loads.max().unwrap_or(0) * count * 1_000_000;
     let is_queued = servers.clone().any(|server| server.waiting > 0);
     let has_free_slot = servers
         .clone()
         .any(|server| server.active < server.capacity);
     result.samples += 1;
     result.loaded += u64::from(requests > 0);
-    result.max_over_mean_sum_ppm += most_ppm.checked_div(requests).unwrap_or(0);
+    result.max_over_mean_sum_ppm += scaled_max_ppm.checked_div(requests).unwrap_or(0);
     result.split += u64::from(is_queued && has_free_slot);
 }
 

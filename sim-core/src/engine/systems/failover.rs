@@ -10,7 +10,7 @@ use crate::node::counters::KindCounters;
 use crate::node::roster::Destination;
 use crate::node::traffic::Arrival;
 
-/// Whether a node can be down at some time.
+/// Returns whether a node can be down at some time.
 pub fn is_needed(setup: &Setup) -> bool {
     !setup.plan.nodes.is_empty()
 }
@@ -59,8 +59,8 @@ pub fn failover(
         match statuses.place(node, at_ns) {
             Destination::Here => traffic[node as usize].hand(node, arrival),
             Destination::At(other) => traffic[other as usize].hand(node, arrival),
-            nowhere => {
-                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, nowhere);
+            destination => {
+                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, destination);
                 let demand = setup.demand_of(demand, key, session, None);
                 worker
                     .kinds
@@ -113,9 +113,9 @@ fn move_clients(
                     clients.adopt(client, moved, at_ns);
                 }
             }
-            nowhere => {
+            destination => {
                 clients.think(client, at_ns);
-                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, nowhere);
+                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, destination);
                 // The client has not drawn a demand, so the time stands in for the random bits.
                 kinds.record(setup, (at_ns, Some(client)), at_ns..at_ns, outcome);
             }

@@ -10,7 +10,7 @@ use crate::node::gossip::Message;
 use crate::node::member::PeerContext;
 use crate::node::peer_messages::{Letter, Payload, Postage};
 
-/// Whether the nodes send each other messages, for gossip or for membership.
+/// Returns whether the nodes send each other messages, for gossip or for membership.
 pub const fn is_needed(setup: &Setup) -> bool {
     setup.nodes_talk
 }
@@ -183,14 +183,14 @@ fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: 
         meters,
         ..
     } = context;
-    let postage = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
+    let transmission = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
     outbox.send(
         setup,
         meters,
         *quantum,
         to,
         Payload::Gossip(message),
-        postage,
+        transmission,
     );
 }
 

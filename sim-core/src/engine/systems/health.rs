@@ -1,14 +1,14 @@
-//! The health system: missed heartbeats, active health checks and outlier ejection.
+//! The health system: missed heartbeats, active health checks and outlier detection.
 //!
-//! The rules are in [`crate::node::health`]. Health checks are sent from here and travel like
+//! The logic is in [`crate::node::health`]. Health checks are sent from here and travel like
 //! requests.
 
 use super::prelude::*;
 use crate::messages::{Dispatch, Dispatches};
 use crate::node::health::track::Now;
 
-/// Applies the health rules of each node that has new information or an expired timer. Parallel
-/// over nodes.
+/// Runs the health monitor of each node that has new information or an expired timer. Parallel over
+/// nodes.
 pub fn health(
     setup: Res<Setup>,
     clock: Res<Clock>,
@@ -49,7 +49,7 @@ pub fn apply_health_rules(
     actual: &mut ActualState,
     workers: &mut Workers,
     shards: &mut [Servers],
-    (rules, views, indexes, gossip, wakeups): (
+    (health, views, indexes, gossip, wakeups): (
         &mut [HealthRules],
         &mut [View],
         &mut [SelectionIndex],
@@ -75,26 +75,26 @@ pub fn apply_health_rules(
         quantum,
     };
     let workers = &mut workers.0[..parallelism.node_tasks()];
-    let nodes = (rules, views, indexes, gossip, &mut *wakeups);
+    let nodes = (health, views, indexes, gossip, &mut *wakeups);
     for_each_chunk(
         workers,
         nodes,
-        |_, (rules, views, indexes, gossip, wakeups), worker| {
+        |_, (health, views, indexes, gossip, wakeups), worker| {
             for (i, wakeup) in wakeups.iter_mut().enumerate() {
-                let (rules, view) = (&mut rules[i], &mut views[i]);
+                let (health, view) = (&mut health[i], &mut views[i]);
                 let is_idle = wakeup.health_quantum > quantum
                     && now.truth.changed.is_empty()
                     && !view.has_heard()
-                    && rules.is_running;
+                    && health.is_running;
                 if is_idle {
                     continue;
                 }
-                rules.apply(&now, view);
-                wakeup.health_quantum = rules.next_due(setup, quantum).unwrap_or(NEVER);
-                if rules.is_running {
+                health.apply(&now, view);
+                wakeup.health_quantum = health.next_due(setup, quantum).unwrap_or(NEVER);
+                if health.is_running {
                     publish(
                         setup,
-                        rules,
+                        health,
                         view,
                         &mut indexes[i],
                         &mut gossip[i],
@@ -111,24 +111,24 @@ pub fn apply_health_rules(
         .unwrap_or(NEVER)
 }
 
-/// Acts on what the rules of one node decided: offers readmitted servers to the policy, removes
-/// expired servers from gossip, and sends the health checks.
+/// Acts on the decisions of one node's health monitor: offers readmitted servers to the policy,
+/// removes expired servers from gossip, and sends the health checks.
 fn publish(
     setup: &Setup,
-    rules: &mut HealthRules,
+    health: &mut HealthRules,
     view: &mut View,
     index: &mut SelectionIndex,
     gossip: &mut GossipState,
     outbox: &mut Dispatches,
 ) {
-    for server in rules.freed.drain(..) {
+    for server in health.freed.drain(..) {
         index.on_report(server, &view.announce(server));
     }
-    rules
+    health
         .forgotten
         .drain(..)
         .for_each(|server| gossip.forget(server));
-    for (arrival_ns, check) in rules
+    for (arrival_ns, check) in health
         .checks
         .iter_mut()
         .flat_map(|checks| checks.sent.drain(..))

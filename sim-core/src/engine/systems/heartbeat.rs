@@ -53,6 +53,7 @@ pub fn send_heartbeats(
     heartbeats.iter().map(next_in_shard).fold(NEVER, u64::min)
 }
 
+/// Sends the heartbeats that are due in one shard, and schedules the next ones.
 fn send_from_shard(
     setup: &Setup,
     quantum: u64,

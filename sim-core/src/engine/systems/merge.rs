@@ -109,8 +109,8 @@ pub fn merge_heartbeats(
     name_service::next_due(setup, clock.quantum).unwrap_or(NEVER)
 }
 
-/// Merges `reports` into one view. Tells `policy` and `on_change` about each report that is newer
-/// than what the view held.
+/// Merges `reports` into one view. Notifies `policy` and `on_change` of each heartbeat that is
+/// newer than what the view held.
 #[inline]
 pub fn merge_reports<P: Policy + ?Sized>(
     view: &mut View,

@@ -30,7 +30,7 @@ pub mod trace;
 // After both schedules.
 pub mod advance_clock;
 
-/// What nearly every system uses.
+/// The imports that nearly every system needs.
 mod prelude {
     pub use bevy_ecs::prelude::{Query, Res, ResMut};
 

@@ -14,7 +14,7 @@ use crate::node::health::track::Now;
 use crate::node::requests::waiting::ClientRequest;
 use crate::node::{name_service, subset};
 
-/// Whether nodes, the links between machines, or the subsets of nodes can change.
+/// Returns whether nodes, network links or subsets can change during the run.
 pub fn is_needed(setup: &Setup) -> bool {
     !setup.plan.nodes.is_empty() || !setup.plan.links.is_empty() || setup.subset.is_some()
 }
@@ -173,7 +173,7 @@ fn lose_requests(
         assert_eq!(
             counters.end_all(Outcome::Lost),
             awaited,
-            "requests lost count"
+            "the node's open requests do not match the counts in its view"
         );
     }
 }

@@ -1,7 +1,8 @@
 //! The oracle system (`view.oracle`): a baseline in which views are never stale.
 //!
-//! Heartbeats are still sent and counted, but they do not change a view. A view that is corrected
-//! by the node's own requests also counts the requests in transit, which the server does not know.
+//! Heartbeats are still sent and counted, but they do not change a view. If a view adds the node's
+//! own requests to the reported load, it also counts the requests in transit, which the server has
+//! not seen yet.
 
 use super::prelude::*;
 use crate::base::ids::ServerId;
@@ -12,7 +13,7 @@ use crate::server::Snapshot;
 /// The version of the oracle's reports. It is newer than that of any heartbeat.
 const ORACLE_VERSION: u64 = u32::MAX as u64 - 1;
 
-/// Whether the scenario uses the oracle view.
+/// Returns whether the scenario uses the oracle view.
 pub const fn is_needed(setup: &Setup) -> bool {
     setup.reports.oracle
 }

@@ -139,7 +139,7 @@ pub(in crate::engine) fn record_samples(
         .min(next_frame)
 }
 
-/// The next quantum in which the measurement window starts or ends, or the run can end.
+/// Returns the next quantum in which the measurement window starts or ends, or the run can end.
 fn next_window_edge(setup: &Setup, clock: &Clock, counters: &[NodeCounters]) -> u64 {
     // After the window, every boundary is normally a candidate for the end of the run. Runs with
     // very long requests skip them: their last request makes the control schedule due.

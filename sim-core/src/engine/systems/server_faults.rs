@@ -4,7 +4,7 @@ use super::prelude::*;
 use crate::engine::autoscale::Autoscaler;
 use crate::model::result::Condition;
 
-/// Whether a fault or an autoscaler can change a server.
+/// Returns whether a fault or an autoscaler can change a server.
 pub fn is_needed(setup: &Setup) -> bool {
     !setup.plan.servers.is_empty() || !setup.scaled.is_empty()
 }

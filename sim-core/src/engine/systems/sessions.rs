@@ -3,7 +3,7 @@
 use super::prelude::*;
 use crate::node::sessions::tell_clients;
 
-/// Whether the workload has sessions.
+/// Returns whether the workload has sessions.
 pub const fn is_needed(setup: &Setup) -> bool {
     setup.workload.sessions.is_some()
 }

@@ -3,7 +3,7 @@
 use super::prelude::*;
 use crate::config::Arrivals;
 
-/// Whether the scenario replays a trace.
+/// Returns whether the scenario replays a trace.
 pub const fn is_needed(setup: &Setup) -> bool {
     matches!(setup.workload.arrivals, Arrivals::Trace(_))
 }

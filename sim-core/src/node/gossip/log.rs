@@ -1,9 +1,10 @@
-//! Reports that were new to a node, in the order in which it received them.
+//! The change log of a node: the heartbeats that changed its view, in the order of merging.
 //!
-//! 1. Entries have rising numbers, from 1.
-//! 2. An entry is live if the view has exactly its version. Each known server has exactly one live entry.
-//! 3. Dead entries are dropped when they outnumber the live ones: adding is O(1) on average, and the log is never longer
-//!    than about twice the number of servers.
+//! 1. Entries have increasing log sequence numbers (LSNs), starting at 1.
+//! 2. An entry is *live* if the view holds exactly its version. Each known server has exactly one
+//!    live entry.
+//! 3. The log is compacted when it has doubled in length. Appending therefore takes amortized
+//!    constant time, and the log holds at most about two entries per server.
 
 use std::sync::Arc;
 
@@ -11,33 +12,43 @@ use crate::base::ids::ServerId;
 use crate::base::server_columns::ByServer;
 use crate::messages::Report;
 
-const TIDY_ENTRIES_MIN: usize = 64;
+/// The log is not compacted until it has at least this many entries.
+const MIN_ENTRIES_TO_COMPACT: usize = 64;
 
+/// The heartbeats that changed the view of one node, which gossip passes on to its peers.
 #[derive(Clone, Debug, Default)]
 pub struct ChangeLog {
+    /// The live and dead entries, sorted by LSN.
     pub entries: Vec<Entry>,
+    /// The LSN of the newest entry, or 0 if there has been none.
     pub last: u64,
-    /// Length at which dead entries are dropped.
-    tidy_at: usize,
-    /// The last result of [`ChangeLog::all`], and the last number then.
+    /// The length at which the log is compacted next.
+    compact_at: usize,
+    /// The cached result of [`ChangeLog::snapshot`], and the last LSN at the time when it was
+    /// built.
     all: Option<(Arc<[Report]>, u64)>,
 }
 
+/// One heartbeat in a [`ChangeLog`].
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
+    /// The log sequence number.
     pub lsn: u64,
-    /// The peer that sent it and still has it, if any.
+    /// The peer that sent the heartbeat, unless it has restarted since. Deltas to that peer omit
+    /// the entry.
     pub from: Option<u32>,
+    /// The heartbeat that changed the view.
     pub report: Report,
 }
 
 impl ChangeLog {
-    /// Adds a report that the view with these `versions` has just merged; `from` is the peer that sent it, if any.
+    /// Appends a heartbeat that the view has just merged. `from` is the peer that sent it, if any,
+    /// and `versions` are those of the view.
     #[inline]
     pub fn push(&mut self, report: &Report, from: Option<u32>, versions: &ByServer<u32>) {
         self.last += 1;
-        if self.entries.len() >= self.tidy_at {
-            self.tidy(versions);
+        if self.entries.len() >= self.compact_at {
+            self.compact(versions);
         }
         self.entries.push(Entry {
             lsn: self.last,
@@ -47,19 +58,19 @@ impl ChangeLog {
     }
 
     #[cold]
-    fn tidy(&mut self, versions: &ByServer<u32>) {
+    fn compact(&mut self, versions: &ByServer<u32>) {
         self.entries
             .retain(|entry| is_live(&entry.report, versions));
-        self.tidy_at = (2 * self.entries.len()).max(TIDY_ENTRIES_MIN);
+        self.compact_at = (2 * self.entries.len()).max(MIN_ENTRIES_TO_COMPACT);
     }
 
-    /// What `pick` makes of the live entries after `after`, oldest first, up to `room` results; and the number of the last
-    /// entry looked at.
+    /// Maps the live entries with an LSN above `after` through `pick`, oldest first, until there
+    /// are `limit` results. Returns the results and the LSN of the last entry that was examined.
     pub fn collect<T>(
         &self,
         after: u64,
         versions: &ByServer<u32>,
-        room: usize,
+        limit: usize,
         pick: impl Fn(&Entry) -> Option<T>,
     ) -> (Vec<T>, u64) {
         let start = self.entries.partition_point(|entry| entry.lsn <= after);
@@ -67,7 +78,7 @@ impl ChangeLog {
         for entry in &self.entries[start..] {
             if is_live(&entry.report, versions) {
                 picked.extend(pick(entry));
-                if picked.len() >= room {
+                if picked.len() >= limit {
                     return (picked, entry.lsn);
                 }
             }
@@ -75,7 +86,7 @@ impl ChangeLog {
         (picked, self.last)
     }
 
-    /// All live reports. Messages share one copy until something changes.
+    /// Returns all live heartbeats. Messages share one copy until the log or the view changes.
     pub fn all(&mut self, versions: &ByServer<u32>) -> Arc<[Report]> {
         let is_current = |(all, last): &&(Arc<[Report]>, u64)| {
             *last == self.last && all.iter().all(|report| is_live(report, versions))

@@ -1,8 +1,9 @@
-//! How two load balancers exchange heartbeat data.
+//! The anti-entropy protocol by which two nodes exchange heartbeats.
 //!
-//! A node logs what is new to it ([`log`]): entries with rising numbers, of which the newest one about a server is *live*.
-//! An exchange sends live entries that the peer has not yet looked at, so its cost depends on what has changed, not on the
-//! number of servers.
+//! Each node appends the heartbeats that change its view to a [`log`]. Entries have increasing log
+//! sequence numbers (LSNs), and the newest entry for a server is *live*. An exchange sends only
+//! live entries that the peer has not seen, so its cost depends on the number of changes, not on
+//! the number of servers.
 //!
 //! ```text
 //! push:       Offer ->        pull:       Ask   ->        push_pull:  Syn   ->
@@ -10,19 +11,23 @@
 //!             Delta ->                                                Delta ->
 //! ```
 //!
-//! Invariants, for a node A and a peer B:
-//! 1. *Seen.* For every live entry of B's log up to the number `seen` that A keeps for B, A has that version of the server
-//!    or a newer one. A raises `seen` only when a delta of B arrives, to the last entry that B looked at for it: such an
-//!    entry was in the delta, or A's digest listed it, or B had it from A, or it was dead. An entry that dies is replaced
-//!    by a live one with a higher number. So lost, late and repeated messages do no harm, and a delta that is cut at the
-//!    packet size is continued in the next exchange.
-//! 2. *Lives.* Log numbers start again when a node restarts, with a higher incarnation. Then its peers forget what they
-//!    kept for its former life. A delta that was requested in a former life raises nothing.
-//! 3. *Given.* A digest lists A's live entries above `given`, so that B does not send what A has. What is missing in it may
-//!    be sent once too often.
+//! These invariants hold for a node A and a peer B:
 //!
-//! So every completed exchange from B to A sends what A lacks, or raises `seen`. A merge takes the maximum of two versions.
-//! All pairs meet again and again, so with a loss below 1 all views become equal.
+//! 1. *Seen.* A keeps an LSN `seen` for B. For every live entry of B's log up to `seen`, A holds
+//!    that version or a newer one. A raises `seen` only when a delta from B arrives, to the last
+//!    entry that B examined for it. Each such entry was in the delta, was listed in A's digest,
+//!    came from A, or was dead. An entry that dies is replaced by a live one with a higher LSN.
+//!    Lost, late and duplicated messages are therefore harmless, and a delta that was truncated to
+//!    the packet size continues in the next exchange.
+//! 2. *Incarnations.* When a node restarts, its incarnation increases and its LSNs start over. Its
+//!    peers then discard their state for the old incarnation. A delta that an earlier incarnation
+//!    requested does not raise `seen`.
+//! 3. *Advertised.* A digest lists A's live entries above the LSN `advertised`, so that B does not
+//!    send what A already has. If a digest omits an entry, B may send it needlessly.
+//!
+//! Every completed exchange from B to A therefore sends heartbeats that A lacks, or raises `seen`.
+//! A merge keeps the higher of two versions, and every pair of nodes meets repeatedly. All views
+//! thus converge, provided that the loss rate is below 100%.
 
 pub mod log;
 pub mod rounds;
@@ -44,58 +49,73 @@ use crate::policy::view::{ServerState, View};
 use log::ChangeLog;
 use rounds::Rounds;
 
-/// A report, as in a heartbeat [bytes].
+/// The size of one heartbeat in a message.
 const ENTRY_BYTES: u64 = 44;
-/// Of each message [bytes]: sender 4, incarnations of both 8, kind and count 4, sender's log number 8.
+/// The size of a message header: sender (4), both incarnations (8), kind and count (4), and the
+/// sender's LSN (8).
 const HEADER_BYTES: u64 = 24;
-/// Of a digest [bytes]: incarnation and log number seen 12, last number listed 8.
+/// The fixed size of a digest: the seen incarnation and LSN (12), and the last listed LSN (8).
 const DIGEST_BYTES: u64 = 20;
-/// A server in a digest [bytes]: id 4, incarnation 4, sequence 8.
-const LISTED_BYTES: u64 = 16;
-/// Of a delta [bytes]: log numbers from, to, and last listed by the digest.
+/// The size of one server in a digest: ID (4), incarnation (4) and sequence number (8).
+const DIGEST_ENTRY_BYTES: u64 = 16;
+/// The fixed size of a delta: its two bounding LSNs, and the last LSN that the digest listed.
 const DELTA_BYTES: u64 = 24;
 
-/// Large parts are boxed, because messages are moved several times.
+/// A message of the gossip protocol. Large parts are boxed because messages are moved several
+/// times.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// The sender has entries up to this number of its log.
-    Offer { incarnation: u32, lsn: u64 },
+    /// Announces how far the sender's log extends, so that the receiver can request a delta.
+    Offer {
+        /// The sender's incarnation.
+        incarnation: u32,
+        /// The last LSN of the sender's log.
+        lsn: u64,
+    },
     /// Requests a delta.
     Ask(Box<Digest>),
     /// Requests a delta and offers one.
     Syn(Box<Digest>),
-    /// Answers a `Syn`, and requests a delta.
+    /// Responds to a `Syn` with a delta, and requests one in return.
     Ack(Box<Delta>, Box<Digest>),
-    /// Answers an `Ask` or an `Ack`.
+    /// Responds to an `Ask` or an `Ack`.
     Delta(Box<Delta>),
-    /// Requests everything.
+    /// Requests the receiver's full state.
     AskAll,
-    /// Everything that the sender knows. `asks`: it requests the same.
-    Full { reports: Arc<[Report]>, asks: bool },
+    /// The sender's full state.
+    Full {
+        /// The newest heartbeat of every server that the sender knows.
+        reports: Arc<[Report]>,
+        /// Whether the sender requests the receiver's full state in return.
+        asks: bool,
+    },
 }
 
-/// What the sender has, as far as it matters to the receiver.
+/// A summary of what the sender already has, from which the receiver builds a [`Delta`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Digest {
     incarnation: u32,
-    /// Of the receiver, as far as the sender knows.
+    /// The receiver's incarnation, as far as the sender knows.
     seen_incarnation: u32,
-    /// The sender needs nothing of the receiver's log up to this number.
+    /// The sender needs no entry of the receiver's log up to this LSN.
     seen: u64,
-    /// The sender's log is listed up to this number.
+    /// The last LSN of the sender's log that `listed` covers.
     listed_to: u64,
-    /// Servers and versions, sorted.
+    /// Pairs of a server and the version that the sender holds, sorted by server.
     listed: Vec<(u32, u32)>,
 }
 
+/// The heartbeats that the receiver lacks, according to its [`Digest`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delta {
     incarnation: u32,
-    /// The incarnation in which the receiver requested it.
-    asked_by: u32,
-    /// The part of the sender's log that it covers: after the number `after`, up to `to`.
+    /// The receiver's incarnation at the time when it requested this delta.
+    requester_incarnation: u32,
+    /// The LSN in the sender's log after which this delta starts.
     after: u64,
+    /// The last LSN in the sender's log that this delta covers.
     to: u64,
+    /// Echoes [`Digest::listed_to`], which confirms that the digest arrived.
     listed_to: u64,
     reports: Vec<Report>,
 }
@@ -108,10 +128,11 @@ impl Message {
         }
     }
 
+    /// Returns the size of the message on the wire, without packet headers.
     pub fn bytes(&self) -> u64 {
         let digest = match self {
             Self::Ask(digest) | Self::Syn(digest) | Self::Ack(_, digest) => {
-                DIGEST_BYTES + LISTED_BYTES * digest.listed.len() as u64
+                DIGEST_BYTES + DIGEST_ENTRY_BYTES * digest.listed.len() as u64
             }
             _ => 0,
         };
@@ -119,6 +140,7 @@ impl Message {
         HEADER_BYTES + digest + delta + ENTRY_BYTES * self.reports().len() as u64
     }
 
+    /// Returns the heartbeats that the message carries.
     pub fn reports(&self) -> &[Report] {
         match self {
             Self::Full { reports, .. } => reports,
@@ -127,25 +149,32 @@ impl Message {
     }
 }
 
-/// What a node keeps for one peer: see the invariants.
+/// The progress of the exchanges with one peer. The module documentation states its invariants.
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     incarnation: u32,
+    /// The LSN in the peer's log up to which this node is up to date.
     seen: u64,
-    given: u64,
+    /// The LSN in this node's log up to which the peer has received digests.
+    advertised: u64,
 }
 
+/// The gossip state of one node.
 #[derive(Clone, Component, Debug)]
 pub struct GossipState {
+    /// The schedule of this node's gossip rounds.
     pub rounds: Rounds,
-    /// New reports of the present control step.
+    /// The heartbeats from servers that changed the view in the current control step and are not
+    /// yet logged.
     pub heard: Vec<Report>,
     incarnation: u32,
+    /// The changes of the view, which are passed on to peers.
     pub log: ChangeLog,
     peers: BTreeMap<u32, Peer>,
 }
 
 impl GossipState {
+    /// Creates the state of `node` at time 0 and schedules its first round.
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         Self {
             rounds: Rounds::new(setup, node),
@@ -156,7 +185,7 @@ impl GossipState {
         }
     }
 
-    /// The node restarts; `incarnation` is above all earlier ones.
+    /// Clears the state after a restart. `incarnation` must be higher than all earlier ones.
     pub fn reset(&mut self, setup: &Setup, incarnation: u32, quantum: u64) {
         debug_assert!(incarnation > self.incarnation);
         self.incarnation = incarnation;
@@ -165,17 +194,20 @@ impl GossipState {
         self.rounds.restart(setup, quantum);
     }
 
+    /// Stops starting rounds until the next [`Self::reset`].
     pub fn pause(&mut self) {
         self.rounds.due = None;
     }
 
-    /// The node has forgotten a server, whose versions may start again.
+    /// Removes the log entries of a server that the view has dropped. This is necessary because the
+    /// server's versions may start over.
     pub fn forget(&mut self, server: ServerId) {
         self.log
             .entries
             .retain(|entry| entry.report.server != server.0);
     }
 
+    /// Moves the heartbeats in [`Self::unlogged`] to the log. `versions` are those of the view.
     pub fn note_heard(&mut self, versions: &ByServer<u32>) {
         // The log must not depend on the order of merging.
         self.heard
@@ -185,6 +217,7 @@ impl GossipState {
         }
     }
 
+    /// Returns the first message of an exchange with `peer`.
     pub fn open(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Message {
         match (config.payload, config.mode) {
             (_, GossipMode::Pull) => self.ask(config, peer, versions),
@@ -205,7 +238,8 @@ impl GossipState {
         }
     }
 
-    /// The message that asks `peer` for what this node lacks, in any mode.
+    /// Returns a message that asks `peer` for the heartbeats that this node lacks, regardless of
+    /// the gossip mode.
     pub fn ask(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Message {
         match config.payload {
             GossipPayload::Delta => Message::Ask(Box::new(self.digest(config, peer, versions))),
@@ -213,39 +247,41 @@ impl GossipState {
         }
     }
 
-    /// Merges the reports of a message and returns the response. Calls `on_news` for every server with a new state.
+    /// Merges the heartbeats in a message from the peer `from` into `view`, and returns the reply,
+    /// if any. Calls `on_change` for each server whose state changed.
     pub fn receive(
         &mut self,
         config: &GossipConfig,
         view: &mut View,
         from: u32,
         message: &Message,
-        mut on_news: impl FnMut(ServerId, &ServerState),
+        mut on_change: impl FnMut(ServerId, &ServerState),
     ) -> Option<Message> {
-        // Before the merge: a delta never returns reports to their sender.
+        // The reply is built before the merge, so that it never echoes the peer's own heartbeats.
         let response = self.response(config, from, message, &view.versions);
         let delta = message.delta();
-        // Reports from a former life of the peer are new too, but the peer has forgotten them.
+        // Heartbeats from an earlier incarnation of the peer are merged too, but the peer no longer
+        // has them, so it is not recorded as their source.
         let source = delta
-            .and_then(|delta| self.meet(from, delta.incarnation))
+            .and_then(|delta| self.peer_state(from, delta.incarnation))
             .map(|_| from);
         for report in message.reports() {
             if view.merge(report) {
                 self.log.push(report, source, &view.versions);
-                on_news(
+                on_change(
                     ServerId(report.server),
                     &view.states[ServerId(report.server)],
                 );
             }
         }
-        if let Some(delta) = delta.filter(|delta| delta.asked_by == self.incarnation)
-            && let Some(peer) = self.meet(from, delta.incarnation)
+        if let Some(delta) = delta.filter(|delta| delta.requester_incarnation == self.incarnation)
+            && let Some(peer) = self.peer_state(from, delta.incarnation)
         {
-            // The entries up to `after` were covered by an earlier delta: `after` was `seen` then.
+            // Earlier deltas covered the entries up to `after`, which was `seen` at the time.
             if delta.after <= peer.seen {
                 peer.seen = peer.seen.max(delta.to);
             }
-            peer.given = peer.given.max(delta.listed_to);
+            peer.advertised = peer.advertised.max(delta.listed_to);
         }
         response
     }
@@ -259,8 +295,8 @@ impl GossipState {
     ) -> Option<Message> {
         match message {
             Message::Offer { incarnation, lsn } => {
-                let is_news = self.meet(from, *incarnation)?.seen < *lsn;
-                is_news.then(|| Message::Ask(Box::new(self.digest(config, from, versions))))
+                let has_changes = self.peer_state(from, *incarnation)?.seen < *lsn;
+                has_changes.then(|| Message::Ask(Box::new(self.digest(config, from, versions))))
             }
             Message::Ask(digest) | Message::Ack(_, digest) => {
                 let delta = self.delta(config, from, digest, versions)?;
@@ -279,15 +315,16 @@ impl GossipState {
         }
     }
 
-    /// What is kept for an incarnation of a peer; `None` if a later one is known.
-    fn meet(&mut self, peer: u32, incarnation: u32) -> Option<&mut Peer> {
-        let kept = self.peers.entry(peer).or_default();
-        if incarnation > kept.incarnation {
-            *kept = Peer {
+    /// Returns the state for `peer`, after resetting it if `incarnation` is new. Returns `None` if
+    /// a later incarnation is already known.
+    fn peer_state(&mut self, peer: u32, incarnation: u32) -> Option<&mut Peer> {
+        let state = self.peers.entry(peer).or_default();
+        if incarnation > state.incarnation {
+            *state = Peer {
                 incarnation,
                 ..Peer::default()
             };
-            // It no longer has what it sent.
+            // The peer has restarted, so it no longer has the heartbeats that it sent.
             for entry in self
                 .log
                 .entries
@@ -297,20 +334,20 @@ impl GossipState {
                 entry.from = None;
             }
         }
-        (kept.incarnation == incarnation).then_some(kept)
+        (state.incarnation == incarnation).then_some(state)
     }
 
     fn digest(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Digest {
-        let kept = self.peers.get(&peer).copied().unwrap_or_default();
-        let room = room(config, DIGEST_BYTES, LISTED_BYTES);
-        let (mut listed, listed_to) = self.log.collect(kept.given, versions, room, |entry| {
+        let state = self.peers.get(&peer).copied().unwrap_or_default();
+        let limit = entries_per_packet(config, DIGEST_BYTES, DIGEST_ENTRY_BYTES);
+        let (mut listed, listed_to) = self.log.collect(state.advertised, versions, limit, |entry| {
             (entry.from != Some(peer)).then_some((entry.report.server, entry.report.version))
         });
         listed.sort_unstable();
         Digest {
             incarnation: self.incarnation,
-            seen_incarnation: kept.incarnation,
-            seen: kept.seen,
+            seen_incarnation: state.incarnation,
+            seen: state.seen,
             listed_to,
             listed,
         }
@@ -323,26 +360,26 @@ impl GossipState {
         digest: &Digest,
         versions: &ByServer<u32>,
     ) -> Option<Delta> {
-        self.meet(peer, digest.incarnation)?;
+        self.peer_state(peer, digest.incarnation)?;
         let after = if digest.seen_incarnation == self.incarnation {
             digest.seen
         } else {
             0
         };
-        let has = |report: &Report| {
+        let peer_has = |report: &Report| {
             let listed = &digest.listed;
             listed
                 .binary_search_by_key(&report.server, |&(server, _)| server)
                 .is_ok_and(|at| listed[at].1 >= report.version)
         };
-        let room = room(config, DELTA_BYTES, ENTRY_BYTES);
-        let (reports, to) = self.log.collect(after, versions, room, |entry| {
-            (entry.from != Some(peer) && !has(&entry.report)).then_some(entry.report)
+        let limit = entries_per_packet(config, DELTA_BYTES, ENTRY_BYTES);
+        let (reports, to) = self.log.collect(after, versions, limit, |entry| {
+            (entry.from != Some(peer) && !peer_has(&entry.report)).then_some(entry.report)
         });
-        let (incarnation, asked_by) = (self.incarnation, digest.incarnation);
+        let (incarnation, requester_incarnation) = (self.incarnation, digest.incarnation);
         Some(Delta {
             incarnation,
-            asked_by,
+            requester_incarnation,
             after,
             to,
             listed_to: digest.listed_to,
@@ -351,7 +388,7 @@ impl GossipState {
     }
 }
 
-/// Number of entries that fit into a packet; at least one.
-fn room(config: &GossipConfig, fixed: u64, each: u64) -> usize {
-    (u64::from(config.mtu_bytes).saturating_sub(HEADER_BYTES + fixed) / each).max(1) as usize
+/// Returns how many entries fit into one packet, but at least one.
+fn entries_per_packet(config: &GossipConfig, fixed_bytes: u64, entry_bytes: u64) -> usize {
+    (u64::from(config.mtu_bytes).saturating_sub(HEADER_BYTES + fixed_bytes) / entry_bytes).max(1) as usize
 }

@@ -1,4 +1,4 @@
-//! When a load balancer starts exchanges, and with which others.
+//! Schedules the gossip rounds of a node and draws their peers.
 
 use crate::base::ids::NodeId;
 use crate::base::rng::{Purpose, RngExt, Stream};
@@ -7,16 +7,18 @@ use crate::base::ziggurat::Exponential;
 use crate::config::setup::Setup;
 use crate::config::{GossipConfig, GossipRounds};
 
+/// The gossip timer of one node.
 #[derive(Clone, Debug)]
 pub struct Rounds {
     stream: Stream,
-    /// Exact time of the next round [ns].
+    /// The exact time of the next round, before rounding to a quantum.
     due_ns: Nanos,
-    /// Its quantum; `None` while the node is down.
+    /// The quantum of the next round. `None` if the node is down or gossip is disabled.
     pub due: Option<u64>,
 }
 
 impl Rounds {
+    /// Creates the timer of `node` and schedules its first round.
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::Gossip, node);
         let mut rounds = Self {
@@ -28,6 +30,7 @@ impl Rounds {
         rounds
     }
 
+    /// Schedules the first round of a node that starts in `quantum`.
     pub fn restart(&mut self, setup: &Setup, quantum: u64) {
         let Some(config) = &setup.gossip else { return };
         let now_ns = quantum * setup.ticks.quantum_ns;
@@ -38,13 +41,14 @@ impl Rounds {
             GossipRounds::Together => (now_ns / config.interval_ns + 1) * config.interval_ns,
             GossipRounds::Poisson => now_ns + self.exponential_ns(config),
         };
-        self.plan(setup, quantum, next_ns);
+        self.schedule(setup, quantum, next_ns);
     }
 
     fn exponential_ns(&mut self, config: &GossipConfig) -> Nanos {
         (config.interval_ns as f64 * Exponential::default().draw(&mut self.stream)) as Nanos
     }
 
+    /// Schedules the round after the one that has just run in `quantum`.
     pub fn advance(&mut self, setup: &Setup, config: &GossipConfig, quantum: u64) {
         let gap_ns = if config.rounds == GossipRounds::Poisson {
             self.exponential_ns(config)
@@ -54,22 +58,23 @@ impl Rounds {
         } else {
             config.interval_ns
         };
-        self.plan(setup, quantum, self.due_ns + gap_ns);
+        self.schedule(setup, quantum, self.due_ns + gap_ns);
     }
 
-    fn plan(&mut self, setup: &Setup, quantum: u64, next_ns: Nanos) {
+    fn schedule(&mut self, setup: &Setup, quantum: u64, next_ns: Nanos) {
         self.due_ns = next_ns;
         // At most one round takes place in a quantum.
         self.due = Some(setup.ticks.quantum_from(next_ns).max(quantum + 1));
     }
 
-    /// Draws up to `count` distinct numbers below `among`, by the algorithm of Floyd (Bentley and Floyd 1987).
-    pub fn draw(&mut self, among: u32, count: u32) -> Vec<u32> {
-        let count = count.min(among);
+    /// Draws up to `count` distinct numbers below `bound` with Floyd's algorithm (Bentley and Floyd
+    /// 1987).
+    pub fn draw(&mut self, bound: u32, count: u32) -> Vec<u32> {
+        let count = count.min(bound);
         let mut drawn = Vec::with_capacity(count as usize);
-        for last in among - count..among {
-            let one = self.stream.random_range(0..=last);
-            drawn.push(if drawn.contains(&one) { last } else { one });
+        for last in bound - count..bound {
+            let candidate = self.stream.random_range(0..=last);
+            drawn.push(if drawn.contains(&candidate) { last } else { candidate });
         }
         drawn
     }

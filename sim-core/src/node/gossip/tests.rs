@@ -1,4 +1,5 @@
-//! Exchanges between a few nodes: messages in any order, lost or repeated, and restarts.
+//! Tests of exchanges between a few nodes, with restarts and with messages that are reordered, lost
+//! or duplicated.
 
 use proptest::prelude::*;
 
@@ -6,17 +7,18 @@ use super::*;
 use crate::base::rng::{Purpose, RngExt, Stream, stream};
 use crate::report::columns::fixture;
 
-struct Lab {
+/// Nodes connected by an in-memory network.
+struct Network {
     setup: Setup,
     config: GossipConfig,
     nodes: Vec<(View, GossipState)>,
-    /// Sender, receiver, message.
-    mail: Vec<(u32, u32, Message)>,
-    /// By server: the version of its newest report.
+    /// The messages in transit, each with its sender and its receiver.
+    in_transit: Vec<(u32, u32, Message)>,
+    /// The version of the newest heartbeat of each server.
     newest: Vec<u32>,
 }
 
-impl Lab {
+impl Network {
     fn new(nodes: u32, servers: u32, config: GossipConfig) -> Self {
         let mut scenario = fixture::scenario();
         scenario.servers.truncate(1);
@@ -34,13 +36,13 @@ impl Lab {
         Self {
             nodes,
             config,
-            mail: Vec::new(),
+            in_transit: Vec::new(),
             newest: vec![0; servers as usize],
             setup,
         }
     }
 
-    /// A server sends a new report to one node.
+    /// Delivers a new heartbeat from `server` to `node`.
     fn report(&mut self, server: u32, node: usize) {
         let newest = &mut self.newest[server as usize];
         *newest += 1;
@@ -59,37 +61,37 @@ impl Lab {
     fn open(&mut self, from: u32, to: u32) {
         let (view, gossip) = &mut self.nodes[from as usize];
         let message = gossip.open(&self.config, to, &view.versions);
-        self.mail.push((from, to, message));
+        self.in_transit.push((from, to, message));
     }
 
     fn deliver(&mut self, from: u32, to: u32, message: &Message) {
         let (view, gossip) = &mut self.nodes[to as usize];
         let response = gossip.receive(&self.config, view, from, message, |_, _| {});
-        self.mail
+        self.in_transit
             .extend(response.map(|response| (to, from, response)));
     }
 
-    /// A whole exchange without loss; returns its size [bytes].
+    /// Runs a complete exchange without loss, and returns the number of bytes sent.
     fn exchange(&mut self, from: u32, to: u32) -> u64 {
         let mut bytes = 0;
         self.open(from, to);
-        while let Some((from, to, message)) = self.mail.pop() {
+        while let Some((from, to, message)) = self.in_transit.pop() {
             bytes += message.bytes();
             self.deliver(from, to, &message);
         }
         bytes
     }
 
-    /// A node loses everything.
+    /// Restarts a node with an empty view.
     fn restart(&mut self, node: u32) {
         let (view, gossip) = &mut self.nodes[node as usize];
         *view = View::new(&self.setup, true);
         gossip.reset(&self.setup, gossip.incarnation + 1, 7);
     }
 
-    /// Exchanges between all pairs until all views are equal, and once more.
-    fn settle(&mut self) {
-        self.mail.clear();
+    /// Runs exchanges between all pairs until all views are equal, and then one more round.
+    fn converge(&mut self) {
+        self.in_transit.clear();
         let nodes = self.nodes.len() as u32;
         for _ in 0..1_000 {
             let are_equal = self
@@ -108,19 +110,19 @@ impl Lab {
         panic!("views did not settle");
     }
 
-    /// Invariant 1 of the module; and no view has a version that no server has sent.
-    fn assert_sound(&self) {
+    /// Asserts the *Seen* invariant, and that no view holds a version that was never sent.
+    fn assert_invariants(&self) {
         for (view, gossip) in &self.nodes {
-            for (&peer, kept) in &gossip.peers {
+            for (&peer, progress) in &gossip.peers {
                 let (peer_view, peer_gossip) = &self.nodes[peer as usize];
-                let is_current = kept.incarnation == peer_gossip.incarnation;
+                let is_current = progress.incarnation == peer_gossip.incarnation;
                 for entry in peer_gossip.log.entries.iter().filter(|_| is_current) {
                     let (server, version) = (ServerId(entry.report.server), entry.report.version);
                     let is_live = peer_view.versions[server] == version;
                     let is_missing = view.versions[server] < version;
                     assert!(
-                        !is_live || !is_missing || entry.lsn > kept.seen,
-                        "{kept:?} {entry:?}"
+                        !is_live || !is_missing || entry.lsn > progress.seen,
+                        "{progress:?} {entry:?}"
                     );
                 }
             }
@@ -133,8 +135,9 @@ impl Lab {
         }
     }
 
-    /// A random history: reports, exchanges, deliveries in any order, loss, repetition, restarts.
-    fn live(&mut self, rng: &mut Stream, steps: u32) {
+    /// Runs random steps: heartbeats, exchanges, restarts, and deliveries that are reordered, lost
+    /// or duplicated.
+    fn run_random_steps(&mut self, rng: &mut Stream, steps: u32) {
         let (nodes, servers) = (self.nodes.len() as u32, self.newest.len() as u32);
         for _ in 0..steps {
             let node = rng.random_range(0..nodes);
@@ -142,11 +145,11 @@ impl Lab {
                 0..5 => self.report(rng.random_range(0..servers), node as usize),
                 5..8 => self.open(node, (node + rng.random_range(1..nodes)) % nodes),
                 8 if rng.random_bool(0.3) => self.restart(node),
-                _ if !self.mail.is_empty() => {
-                    let one = rng.random_range(0..self.mail.len());
-                    let (from, to, message) = self.mail[one].clone();
+                _ if !self.in_transit.is_empty() => {
+                    let index = rng.random_range(0..self.in_transit.len());
+                    let (from, to, message) = self.in_transit[index].clone();
                     if !rng.random_bool(0.2) {
-                        self.mail.swap_remove(one);
+                        self.in_transit.swap_remove(index);
                     }
                     if !rng.random_bool(0.2) {
                         self.deliver(from, to, &message);
@@ -154,15 +157,16 @@ impl Lab {
                 }
                 _ => {}
             }
-            self.assert_sound();
+            self.assert_invariants();
         }
     }
 }
 
 proptest! {
-    /// After any history, exchanges without loss bring every change that a node still has to all nodes.
+    /// After any history, loss-free exchanges bring the newest surviving version of each server to
+    /// all nodes.
     #[test]
-    fn every_history_is_sound_and_settles(
+    fn views_converge_after_any_history(
         seed: u64, nodes in 2_u32..6, servers in 1_u32..12, steps in 0_u32..300,
     ) {
         let mut rng = stream(seed, 0, Purpose::Policy, 0);
@@ -172,23 +176,23 @@ proptest! {
             mtu_bytes: [200, 400, 65_507][rng.random_range(0..3)],
             ..GossipConfig::default()
         };
-        let mut lab = Lab::new(nodes, servers, config);
-        lab.live(&mut rng, steps);
-        let newest = |server| lab.nodes.iter().map(|(view, _)| view.versions[server]).max();
+        let mut network = Network::new(nodes, servers, config);
+        network.run_random_steps(&mut rng, steps);
+        let newest = |server| network.nodes.iter().map(|(view, _)| view.versions[server]).max();
         let held: Vec<_> = (0..servers).map(|server| newest(ServerId(server)).unwrap()).collect();
-        lab.settle();
-        lab.assert_sound();
-        for (view, _) in &lab.nodes {
+        network.converge();
+        network.assert_invariants();
+        for (view, _) in &network.nodes {
             prop_assert!(view.versions.iter().map(|(_, version)| version).eq(&held));
         }
     }
 }
 
 #[test]
-fn cost_follows_changes_and_not_servers() {
+fn exchange_size_depends_on_changes_not_on_server_count() {
     for mode in [GossipMode::Push, GossipMode::Pull, GossipMode::PushPull] {
         let bytes = [100, 1_000, 10_000].map(|servers| {
-            let mut lab = Lab::new(
+            let mut network = Network::new(
                 2,
                 servers,
                 GossipConfig {
@@ -196,10 +200,10 @@ fn cost_follows_changes_and_not_servers() {
                     ..GossipConfig::default()
                 },
             );
-            (0..servers).for_each(|server| lab.report(server, server as usize % 2));
-            lab.settle();
-            (0..10).for_each(|server| lab.report(server, server as usize % 2));
-            lab.exchange(0, 1)
+            (0..servers).for_each(|server| network.report(server, server as usize % 2));
+            network.converge();
+            (0..10).for_each(|server| network.report(server, server as usize % 2));
+            network.exchange(0, 1)
         });
         assert_eq!(bytes, [bytes[0]; 3], "{mode:?}");
     }
@@ -207,9 +211,9 @@ fn cost_follows_changes_and_not_servers() {
 
 #[test]
 fn dead_entries_do_not_pile_up() {
-    let mut lab = Lab::new(2, 100, GossipConfig::default());
-    (0..100_000).for_each(|change| lab.report(change % 100, 0));
-    let length = lab.nodes[0].1.log.entries.len();
+    let mut network = Network::new(2, 100, GossipConfig::default());
+    (0..100_000).for_each(|change| network.report(change % 100, 0));
+    let length = network.nodes[0].1.log.entries.len();
     assert!(
         (100..=200).contains(&length),
         "{length} entries for 100 servers"

@@ -1,9 +1,11 @@
-//! Active health checks ([`HealthChecks`]): a load balancer asks each server whether it is up.
+//! Active health checks ([`HealthChecks`]): a node periodically asks each server whether it is up.
 //!
-//! Checks leave in control steps, travel like requests, and their results count from the next control step on. A server
-//! that is down refuses: the check fails after a round trip. Without an answer it fails after its timeout.
+//! Checks are sent in control steps and travel like requests. Their results take effect in the next
+//! control step. A server that is down refuses the connection, so the check fails after one round
+//! trip. A check without a response fails when it times out.
 //!
-//! A server that was added is judged by its first check alone, the others by several in a row.
+//! It takes several consecutive results to mark a server as down or up. The exception is a newly
+//! added server, whose first check decides alone.
 
 use crate::base::ids::{NodeId, ServerId};
 use crate::base::rng::{Purpose, RngExt, Stream};
@@ -13,110 +15,131 @@ use crate::config::setup::Setup;
 use crate::config::{HealthChecks, NextCheck};
 use crate::messages::{Dispatch, Message, Status};
 
-/// Traffic of a check, both directions [bytes]: twice a TCP/IP header of 40 and a line.
+/// The traffic of one check. Each direction has 40 bytes of TCP/IP headers and one line of text.
 pub const CHECK_BYTES: u64 = 160;
 
-/// Above all numbers of attempts, so that simultaneous messages of a load balancer have different ones.
-const FIRST_NUMBER: u32 = 1 << 31;
+/// The number of the first check. Checks are numbered above attempts, so that simultaneous messages
+/// from one node have different numbers.
+const FIRST_CHECK_NUMBER: u32 = 1 << 31;
 
+/// The index of the round that checks the servers that are marked as up.
+const HEALTHY_ROUND: u32 = 0;
+/// The index of the round that checks the servers that are marked as down.
+const FAILED_ROUND: u32 = 1;
+
+/// Schedules the health checks of one node and evaluates their results.
 #[derive(Clone, Debug)]
 pub struct Checks {
     node: u32,
     config: HealthChecks,
     stream: Stream,
-    servers: Vec<Checked>,
-    /// By quantum.
-    timers: Wheel<Timer>,
-    /// Those of the present control step that send checks.
-    due: Vec<Timer>,
-    /// Results since the last control step.
+    servers: Vec<ServerCheckState>,
+    /// The pending timers, by quantum.
+    timers: Wheel<CheckTimer>,
+    /// The timers that expire in the current control step.
+    due: Vec<CheckTimer>,
+    /// The results since the last control step.
     ended: Vec<Ended>,
-    /// Servers that responses have taken out since then, with the time [ns].
-    taken_out: Vec<(ServerId, Nanos)>,
+    /// The servers that outlier detection has marked as down since the last control step, each with
+    /// the time at which that happened.
+    marked_down: Vec<(ServerId, Nanos)>,
     next_number: u32,
-    /// Of the servers in use, and of the others.
+    /// With [`NextCheck::Rounds`], the rounds at [`HEALTHY_ROUND`] and [`FAILED_ROUND`].
     rounds: [Round; 2],
-    /// Checks that leave now: when each arrives at its server [ns], and the message.
+    /// The checks to send in this control step, each with its arrival time at the server. The
+    /// caller drains the list.
     pub sent: Vec<(Nanos, Dispatch)>,
 }
 
+/// The health check state of one server.
 #[derive(Clone, Debug, Default)]
-struct Checked {
-    /// Successes in a row, or minus the failures in a row.
+struct ServerCheckState {
+    /// The number of consecutive successes if positive, or of consecutive failures if negative.
     streak: i32,
-    /// It was added, and no check has ended since.
+    /// Whether the server was newly added and has no result yet.
     is_new: bool,
-    /// Number of the check on its way; 0: none.
-    awaited: u32,
-    /// An answer later than this is none.
-    limit_ns: Nanos,
-    /// The load balancer has been down since that check was sent: its result does not count.
-    is_void: bool,
+    /// The number of the check in flight, or 0 if there is none.
+    in_flight: u32,
+    /// When the check in flight times out.
+    deadline_ns: Nanos,
+    /// Whether the node has been down since the check in flight was sent. Its result is then
+    /// ignored.
+    is_stale: bool,
     /// When the next check is due.
     due_ns: Nanos,
-    /// Number of the newest timer for it: earlier ones are void.
-    turn: u32,
+    /// Identifies the newest `Send` timer of this server. Timers of earlier generations are
+    /// ignored.
+    generation: u32,
 }
 
-/// One server is checked after the other.
+/// A pass that checks a list of servers sequentially.
 #[derive(Clone, Debug, Default)]
 struct Round {
+    /// When the current round started, or when the next one starts.
     next_ns: Nanos,
-    /// Servers still to check, last first.
-    left: Vec<u32>,
+    /// The servers that remain to be checked, in reverse order.
+    remaining: Vec<u32>,
+    /// The server whose check is in flight.
     current: Option<u32>,
 }
 
-/// In the order within a control step.
+/// What a timer triggers. Timers of the same control step run in the order of the variants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
-    /// The check `number` of `entity`, a server, has no answer in time.
-    Expire,
+enum CheckTimerKind {
+    /// A check times out.
+    Timeout,
+    /// A check is sent to a server.
     #[default]
     Send,
-    /// A round begins; `entity`: an index of `rounds`.
-    Round,
-    /// The next server of a round.
-    Turn,
-    /// The connection to a server breaks.
-    Break,
+    /// A round starts.
+    StartRound,
+    /// A round proceeds to its next server.
+    ContinueRound,
+    /// The reset of a server's connection reaches the node.
+    ConnectionReset,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Timer {
-    kind: Kind,
-    entity: u32,
+struct CheckTimer {
+    kind: CheckTimerKind,
+    /// The index of a round for `StartRound` and `ContinueRound`, and otherwise a server ID.
+    target: u32,
+    /// The number of the check for `Timeout`, the generation for `Send`, and otherwise 0.
     number: u32,
 }
 
-/// The result of a check; or a connection has broken, if `number` is 0.
+/// The result of a health check, or the loss of the connection to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ended {
+    /// The server that was checked.
     pub server: ServerId,
+    /// The number of the check, or 0 for a lost connection.
     number: u32,
     at_ns: Nanos,
-    /// `None`: there was no answer.
+    /// The status of the response, or `None` if there was no response.
     status: Option<Status>,
 }
 
 impl Ended {
+    /// Returns whether the check succeeded.
     pub fn passed(&self) -> bool {
         self.status == Some(Status::Ok)
     }
 }
 
 impl Checks {
+    /// Creates the checker of `node` and schedules the first checks at a random phase.
     pub fn new(setup: &Setup, config: &HealthChecks, node: NodeId) -> Self {
         let mut checks = Self {
             node: node.0,
             config: *config,
             stream: setup.node_stream(Purpose::HealthChecks, node),
-            servers: vec![Checked::default(); setup.servers as usize],
+            servers: vec![ServerCheckState::default(); setup.servers as usize],
             timers: Wheel::new(config.interval_ns / setup.ticks.quantum_ns),
             due: Vec::new(),
             ended: Vec::new(),
-            taken_out: Vec::new(),
-            next_number: FIRST_NUMBER,
+            marked_down: Vec::new(),
+            next_number: FIRST_CHECK_NUMBER,
             rounds: Default::default(),
             sent: Vec::new(),
         };
@@ -124,7 +147,9 @@ impl Checks {
             NextCheck::Reconnect(_) => {}
             NextCheck::Rounds => {
                 let phase = checks.stream.random::<f64>() * config.interval_ns as f64;
-                (0..2).for_each(|round| checks.plan_round(setup, round, phase as Nanos, 0));
+                for round in [HEALTHY_ROUND, FAILED_ROUND] {
+                    checks.schedule_round(setup, round, phase as Nanos, 0);
+                }
             }
             NextCheck::AfterEnd | NextCheck::Beat => {
                 let mut phase = 0.0;
@@ -132,14 +157,14 @@ impl Checks {
                     if server.0 == 0 || !config.are_together {
                         phase = checks.stream.random::<f64>() * config.interval_ns as f64;
                     }
-                    checks.plan(setup, server, phase as Nanos, 0);
+                    checks.schedule_check(setup, server, phase as Nanos, 0);
                 }
             }
         }
         checks
     }
 
-    /// The next control step after `quantum` in which there is something to do.
+    /// Returns the next quantum after `quantum` in which there is a result or a timer to process.
     pub fn next_due(&self, quantum: u64) -> Option<u64> {
         if self.has_ended() {
             Some(quantum + 1)
@@ -148,46 +173,49 @@ impl Checks {
         }
     }
 
-    /// Whether there is anything new since the last control step.
+    /// Returns whether a check has ended or a server was marked as down since the last control
+    /// step.
     pub const fn has_ended(&self) -> bool {
-        !self.ended.is_empty() || !self.taken_out.is_empty()
+        !self.ended.is_empty() || !self.marked_down.is_empty()
     }
 
-    /// Responses have taken a server out: it comes back as if it had failed its checks.
+    /// Records that outlier detection has marked a server as down. The server must pass its checks
+    /// to return, as if it had failed them.
     pub fn take_out(&mut self, server: ServerId, at_ns: Nanos) {
         self.servers[server.index()].streak = 0;
-        self.taken_out.push((server, at_ns));
+        self.marked_down.push((server, at_ns));
     }
 
-    fn plan(&mut self, setup: &Setup, server: ServerId, due_ns: Nanos, quantum: u64) {
-        let checked = &mut self.servers[server.index()];
-        checked.due_ns = due_ns;
-        checked.turn = checked.turn.wrapping_add(1);
-        let timer = Timer {
-            kind: Kind::Send,
-            entity: server.0,
-            number: checked.turn,
+    /// Schedules the next check of `server`, replacing any that is already scheduled.
+    fn schedule_check(&mut self, setup: &Setup, server: ServerId, due_ns: Nanos, quantum: u64) {
+        let state = &mut self.servers[server.index()];
+        state.due_ns = due_ns;
+        state.generation = state.generation.wrapping_add(1);
+        let timer = CheckTimer {
+            kind: CheckTimerKind::Send,
+            target: server.0,
+            number: state.generation,
         };
         self.timers
             .push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
     }
 
-    fn plan_round(&mut self, setup: &Setup, round: u32, due_ns: Nanos, quantum: u64) {
+    fn schedule_round(&mut self, setup: &Setup, round: u32, due_ns: Nanos, quantum: u64) {
         self.rounds[round as usize].next_ns = due_ns;
-        let timer = Timer {
-            kind: Kind::Round,
-            entity: round,
+        let timer = CheckTimer {
+            kind: CheckTimerKind::StartRound,
+            target: round,
             number: 0,
         };
         self.timers
             .push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
     }
 
-    /// A server answers the check `number`.
+    /// Records the response to the check `number`. A late or outdated response is ignored.
     pub fn answer(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
-        let checked = &mut self.servers[server.index()];
-        if checked.awaited == number && at_ns <= checked.limit_ns {
-            checked.awaited = 0;
+        let state = &mut self.servers[server.index()];
+        if state.in_flight == number && at_ns <= state.deadline_ns {
+            state.in_flight = 0;
             self.ended.push(Ended {
                 server,
                 number,
@@ -197,7 +225,8 @@ impl Checks {
         }
     }
 
-    /// The connection to a server is found broken.
+    /// Records that the connection to `server` was lost. This matters only with
+    /// [`NextCheck::Reconnect`].
     pub fn lose(&mut self, server: ServerId, at_ns: Nanos) {
         if let NextCheck::Reconnect(_) = self.config.next {
             self.ended.push(Ended {
@@ -209,52 +238,54 @@ impl Checks {
         }
     }
 
-    /// A server crashes, and resets its connections.
+    /// Schedules the loss of the connection to a server that crashes in `quantum`, one network
+    /// delay later. This matters only with [`NextCheck::Reconnect`].
     pub fn lose_soon(&mut self, setup: &Setup, server: ServerId, quantum: u64) {
         if let NextCheck::Reconnect(_) = self.config.next {
             let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
-            let told_ns = quantum * setup.ticks.quantum_ns + delay_ns;
-            let timer = Timer {
-                kind: Kind::Break,
-                entity: server.0,
+            let reset_ns = quantum * setup.ticks.quantum_ns + delay_ns;
+            let timer = CheckTimer {
+                kind: CheckTimerKind::ConnectionReset,
+                target: server.0,
                 number: 0,
             };
-            self.timers.push(setup.ticks.quantum_from(told_ns), timer);
+            self.timers.push(setup.ticks.quantum_from(reset_ns), timer);
         }
     }
 
-    /// What has ended since the last control step, by server.
+    /// Takes the results since the last control step, including timeouts, sorted by server. Call it
+    /// before [`Self::send_due`] in each control step.
     pub fn take_ended(&mut self, setup: &Setup, quantum: u64) -> Vec<Ended> {
-        for (server, at_ns) in std::mem::take(&mut self.taken_out) {
-            let Checked {
-                awaited, due_ns, ..
+        for (server, at_ns) in std::mem::take(&mut self.marked_down) {
+            let ServerCheckState {
+                in_flight, due_ns, ..
             } = self.servers[server.index()];
-            // HAProxy: a check that is due later comes forward.
+            // As in HAProxy, the next check is moved up to the fast interval.
             if let Some(fast_ns) = self.config.fast_interval_ns
-                && awaited == 0
+                && in_flight == 0
                 && at_ns + fast_ns < due_ns
             {
-                self.plan(setup, server, at_ns + fast_ns, quantum - 1);
+                self.schedule_check(setup, server, at_ns + fast_ns, quantum - 1);
             }
         }
         self.timers.take(quantum, &mut self.due);
         self.due.sort_unstable();
-        for &Timer {
+        for &CheckTimer {
             kind,
-            entity,
+            target,
             number,
         } in &self.due
         {
             let at_ns = match kind {
-                Kind::Expire if self.servers[entity as usize].awaited == number => {
-                    self.servers[entity as usize].awaited = 0;
-                    self.servers[entity as usize].limit_ns
+                CheckTimerKind::Timeout if self.servers[target as usize].in_flight == number => {
+                    self.servers[target as usize].in_flight = 0;
+                    self.servers[target as usize].deadline_ns
                 }
-                Kind::Break => quantum * setup.ticks.quantum_ns,
+                CheckTimerKind::ConnectionReset => quantum * setup.ticks.quantum_ns,
                 _ => continue,
             };
             self.ended.push(Ended {
-                server: ServerId(entity),
+                server: ServerId(target),
                 number,
                 at_ns,
                 status: None,
@@ -265,8 +296,9 @@ impl Checks {
         ended
     }
 
-    /// Counts a result, and plans the next check. Returns whether the server is `out` from now on, if that changes.
-    pub fn count(&mut self, setup: &Setup, quantum: u64, ended: &Ended, out: bool) -> Option<bool> {
+    /// Counts a result and schedules the next check. `is_down` says whether the checks currently
+    /// mark the server as down. Returns the new value of `is_down` if it changes.
+    pub fn count(&mut self, setup: &Setup, quantum: u64, ended: &Ended, is_down: bool) -> Option<bool> {
         let Ended {
             server,
             number,
@@ -280,44 +312,44 @@ impl Checks {
             rise,
             ..
         } = self.config;
-        let checked = &mut self.servers[server.index()];
-        if number == 0 && (out || checked.awaited != 0) {
-            // It is known, and the connection is being tried again.
+        let state = &mut self.servers[server.index()];
+        if number == 0 && (is_down || state.in_flight != 0) {
+            // The node already knows that the connection is lost, and is reconnecting.
             return None;
         }
         let passed = ended.passed();
-        let is_void = std::mem::take(&mut checked.is_void);
-        let is_first = std::mem::take(&mut checked.is_new);
-        let streak = &mut checked.streak;
+        let is_stale = std::mem::take(&mut state.is_stale);
+        let is_first = std::mem::take(&mut state.is_new);
+        let streak = &mut state.streak;
         *streak = if passed {
             (*streak).max(0) + 1
         } else {
             (*streak).min(0) - 1
         };
-        let in_a_row = *streak;
+        let signed_streak = *streak;
         let streak = streak.unsigned_abs();
-        let limit = match (status, next) {
+        let threshold = match (status, next) {
             (_, NextCheck::Reconnect(_)) => 1,
             _ if is_first => 1,
             (Some(Status::Ok), _) => rise,
             (Some(Status::Failed | Status::Full), _) => fall_on_errors,
             _ => fall,
         };
-        let changes = !is_void && out == passed && streak >= limit;
+        let flips = !is_stale && is_down == passed && streak >= threshold;
         match next {
             NextCheck::Beat => {}
             NextCheck::AfterEnd => {
-                let wait_ns = self.config.wait_ns(out != changes, in_a_row);
-                self.plan(setup, server, at_ns + wait_ns, quantum);
+                let wait_ns = self.config.wait_ns(is_down != flips, signed_streak);
+                self.schedule_check(setup, server, at_ns + wait_ns, quantum);
             }
             NextCheck::Rounds => {
                 let round = self
                     .rounds
                     .iter()
                     .position(|round| round.current == Some(server.0));
-                let turn = |round| Timer {
-                    kind: Kind::Turn,
-                    entity: round as u32,
+                let turn = |round| CheckTimer {
+                    kind: CheckTimerKind::ContinueRound,
+                    target: round as u32,
                     number: 0,
                 };
                 self.due.extend(round.map(turn));
@@ -325,48 +357,50 @@ impl Checks {
             NextCheck::Reconnect(_) if passed => {}
             NextCheck::Reconnect(waits) => {
                 let wait_ns = waits.wait_ns(streak - 1, &mut self.stream);
-                self.plan(setup, server, at_ns + wait_ns, quantum);
+                self.schedule_check(setup, server, at_ns + wait_ns, quantum);
             }
         }
-        changes.then_some(!out)
+        flips.then_some(!is_down)
     }
 
-    /// Sends the checks that are due. `is_out`: whether a server is out of use because of its checks; `None`: it is not
-    /// checked. Returns the number of checks.
+    /// Appends the checks that are due to [`Self::outgoing`], and returns their number.
+    ///
+    /// `is_down` returns whether the checks currently mark a server as down, or `None` if the
+    /// server must not be checked.
     pub fn send_due(
         &mut self,
         setup: &Setup,
         quantum: u64,
-        is_out: impl Fn(ServerId) -> Option<bool>,
+        is_down: impl Fn(ServerId) -> Option<bool>,
     ) -> u64 {
         let before = self.sent.len();
-        for Timer {
+        for CheckTimer {
             kind,
-            entity,
+            target,
             number,
         } in std::mem::take(&mut self.due)
         {
             match kind {
-                Kind::Round => {
-                    let is_in = |&server: &u32| is_out(ServerId(server)) == Some(entity == 1);
-                    let left = (0..setup.servers).rev().filter(is_in).collect();
-                    self.rounds[entity as usize].left = left;
-                    self.take_turn(setup, quantum, entity, &is_out);
+                CheckTimerKind::StartRound => {
+                    let is_in_round = |&server: &u32| is_down(ServerId(server)) == Some(target == FAILED_ROUND);
+                    let remaining = (0..setup.servers).rev().filter(is_in_round).collect();
+                    self.rounds[target as usize].remaining = remaining;
+                    self.continue_round(setup, quantum, target, &is_down);
                 }
-                Kind::Turn => self.take_turn(setup, quantum, entity, &is_out),
-                Kind::Expire | Kind::Break => {}
-                Kind::Send => {
-                    let (server, checked) = (ServerId(entity), &self.servers[entity as usize]);
-                    let next_ns = checked.due_ns + self.config.interval_ns;
-                    if checked.turn != number {
+                CheckTimerKind::ContinueRound => self.continue_round(setup, quantum, target, &is_down),
+                CheckTimerKind::Timeout | CheckTimerKind::ConnectionReset => {}
+                CheckTimerKind::Send => {
+                    let (server, state) = (ServerId(target), &self.servers[target as usize]);
+                    let next_ns = state.due_ns + self.config.interval_ns;
+                    if state.generation != number {
                         continue;
                     }
-                    let is_sent = is_out(server).is_some();
+                    let is_sent = is_down(server).is_some();
                     if is_sent {
                         self.send(setup, quantum, server);
                     }
                     if !is_sent || self.config.next == NextCheck::Beat {
-                        self.plan(setup, server, next_ns, quantum);
+                        self.schedule_check(setup, server, next_ns, quantum);
                     }
                 }
             }
@@ -375,65 +409,67 @@ impl Checks {
     }
 
     /// Checks the next server of a round, or ends the round.
-    fn take_turn(
+    fn continue_round(
         &mut self,
         setup: &Setup,
         quantum: u64,
         round: u32,
-        is_out: &impl Fn(ServerId) -> Option<bool>,
+        is_down: &impl Fn(ServerId) -> Option<bool>,
     ) {
         let Round {
-            left,
+            remaining,
             current,
             next_ns,
         } = &mut self.rounds[round as usize];
         *current = None;
-        while let Some(server) = left.pop() {
-            if is_out(ServerId(server)).is_some() {
+        while let Some(server) = remaining.pop() {
+            if is_down(ServerId(server)).is_some() {
                 *current = Some(server);
                 return self.send(setup, quantum, ServerId(server));
             }
         }
-        // An interval after the start of this one, or at once if that is over.
+        // The next round starts one interval after this one started, or immediately if that time
+        // has passed.
         let due_ns = (*next_ns + self.config.interval_ns).max(quantum * setup.ticks.quantum_ns);
-        self.plan_round(setup, round, due_ns, quantum);
+        self.schedule_round(setup, round, due_ns, quantum);
     }
 
     fn send(&mut self, setup: &Setup, quantum: u64, server: ServerId) {
         let number = self.next_number;
-        self.next_number = number.wrapping_add(1).max(FIRST_NUMBER);
+        self.next_number = number.wrapping_add(1).max(FIRST_CHECK_NUMBER);
         let sent_ns = quantum * setup.ticks.quantum_ns;
-        let limit_ns = sent_ns + self.config.timeout_ns;
-        let checked = &mut self.servers[server.index()];
-        (checked.awaited, checked.limit_ns) = (number, limit_ns);
-        let timer = Timer {
-            kind: Kind::Expire,
-            entity: server.0,
+        let deadline_ns = sent_ns + self.config.timeout_ns;
+        let state = &mut self.servers[server.index()];
+        (state.in_flight, state.deadline_ns) = (number, deadline_ns);
+        let timer = CheckTimer {
+            kind: CheckTimerKind::Timeout,
+            target: server.0,
             number,
         };
         self.timers
-            .push(setup.ticks.quantum_from(limit_ns).max(quantum + 1), timer);
+            .push(setup.ticks.quantum_from(deadline_ns).max(quantum + 1), timer);
         let arrival_ns = sent_ns + setup.to_server_ns(self.node, server.0, &mut self.stream);
         let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
         let check = Dispatch::new(0, self.node, server.0, number, Message::Check(delay_ns));
         self.sent.push((arrival_ns, check));
     }
 
-    /// A server was added: it is checked soon. Returns whether it is out until it passes.
+    /// Schedules an early check of a newly added server. Returns whether the server counts as down
+    /// until it passes a check.
     pub fn welcome(&mut self, setup: &Setup, server: ServerId, quantum: u64) -> bool {
-        let checked = &mut self.servers[server.index()];
-        (checked.is_new, checked.streak) = (true, 0);
-        if checked.awaited == 0 && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::Beat)
+        let state = &mut self.servers[server.index()];
+        (state.is_new, state.streak) = (true, 0);
+        if state.in_flight == 0 && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::Beat)
         {
-            self.plan(setup, server, quantum * setup.ticks.quantum_ns, quantum);
+            self.schedule_check(setup, server, quantum * setup.ticks.quantum_ns, quantum);
         }
         self.config.new_servers_are_out
     }
 
-    /// The load balancer stops.
+    /// Clears the streaks and invalidates the checks in flight, because the node has stopped.
     pub fn reset(&mut self) {
-        for checked in &mut self.servers {
-            (checked.streak, checked.is_void) = (0, checked.awaited != 0);
+        for state in &mut self.servers {
+            (state.streak, state.is_stale) = (0, state.in_flight != 0);
         }
     }
 }
@@ -443,9 +479,10 @@ mod tests {
     use super::*;
     use crate::tests::fleet;
 
-    /// Letters are the results of checks: passed, error, none. Below: whether the server is in or out after each.
+    /// In `results`, `+` is a success, `e` an error response and `-` no response. `expected` is the
+    /// state after each result: `i` for in service and `o` for out of service.
     #[test]
-    fn results_in_a_row_take_a_server_out_and_back() {
+    fn consecutive_results_mark_a_server_down_and_up() {
         for (settings, is_new, results, expected) in [
             (
                 "{ interval = '1s' }",
@@ -472,8 +509,8 @@ mod tests {
             let config = setup.health.health_checks.expect("given");
             let mut checks = Checks::new(&setup, &config, NodeId(0));
             let server = ServerId(0);
-            let mut out = is_new && checks.welcome(&setup, server, 0);
-            let see = |result| {
+            let mut is_down = is_new && checks.welcome(&setup, server, 0);
+            let apply = |result| {
                 let status = match result {
                     '+' => Some(Status::Ok),
                     'e' => Some(Status::Failed),
@@ -485,8 +522,8 @@ mod tests {
                     at_ns: 0,
                     status,
                 };
-                out = checks.count(&setup, 0, &ended, out).unwrap_or(out);
-                if out { 'o' } else { 'i' }
+                is_down = checks.count(&setup, 0, &ended, is_down).unwrap_or(is_down);
+                if is_down { 'o' } else { 'i' }
             };
             assert_eq!(
                 results.chars().map(see).collect::<String>(),

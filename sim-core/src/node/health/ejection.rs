@@ -1,9 +1,12 @@
-//! Outlier ejection ([`OutlierEjection`]): servers are excluded because of their responses.
+//! Outlier detection: a node ejects servers because of their responses to ordinary requests.
 //!
-//! Errors, refused and lost attempts and timeouts are failures; attempts at full servers are not. Rates are compared at the
-//! end of each interval. A load balancer's first interval ends at a random time, as if it had begun before the simulation.
-//! The k-th ejection of a server is longer than the one before; each interval at whose end the server is in use reduces k
-//! by one.
+//! Error responses, refused connections, lost attempts and timeouts count as failures. A rejection
+//! by a full server does not. Consecutive failures eject a server immediately. Success rates are
+//! compared in a *sweep* at the end of each interval. The first interval of a node ends at a random
+//! time, as if it had started before the run.
+//!
+//! Repeated ejections of a server can last longer each time. Each sweep during which the server is
+//! not ejected reduces its ejection count by one.
 
 use std::collections::BTreeSet;
 
@@ -13,46 +16,56 @@ use crate::base::time::Nanos;
 use crate::config::setup::Setup;
 use crate::config::{EjectionCap, EjectionEnd, OutlierEjection};
 
+/// The outlier detection state of one node.
 #[derive(Clone, Debug)]
 pub struct Ejections {
     config: OutlierEjection,
     stream: Stream,
-    servers: Vec<Record>,
+    servers: Vec<ServerRecord>,
     ejected: BTreeSet<u32>,
-    next_look_ns: Nanos,
+    next_sweep_ns: Nanos,
 }
 
+/// What the detector knows about one server.
 #[derive(Clone, Copy, Debug, Default)]
-struct Record {
-    failures_in_a_row: u32,
-    /// Responses in the present interval.
-    good: u32,
-    bad: u32,
-    /// Ejections, less those forgiven.
-    times: u32,
+struct ServerRecord {
+    consecutive_failures: u32,
+    /// The number of successes in the current interval.
+    successes: u32,
+    /// The number of failures in the current interval.
+    failures: u32,
+    /// The number of ejections, reduced by one for each sweep during which the server was not
+    /// ejected.
+    ejection_count: u32,
+    /// When the current ejection expires.
     until_ns: Nanos,
     trial: Trial,
 }
 
-/// Of an ejected server whose time is over.
+/// The progress of the trial request that decides whether an ejected server returns, as in a
+/// half-open circuit breaker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Trial {
+    /// No trial is in progress.
     #[default]
     None,
-    /// The next request is sent to it.
+    /// The ejection has expired, and the next attempt to the server is the trial.
     Open,
-    /// That was sent at this time [ns]: its end decides.
+    /// The trial was sent at this time, in nanoseconds. Its outcome decides.
     Sent(Nanos),
 }
 
-/// Changes at the end of an interval, or of ejections.
+/// The changes that [`OutlierDetector::sweep`] has made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    pub back: Vec<ServerId>,
-    pub out: Vec<ServerId>,
+    /// The servers whose ejection has expired.
+    pub readmitted: Vec<ServerId>,
+    /// The servers that were newly ejected.
+    pub ejected: Vec<ServerId>,
 }
 
 impl Ejections {
+    /// Creates a detector whose first sweep is at a random time within one interval.
     pub fn new(setup: &Setup, config: &OutlierEjection, mut stream: Stream) -> Self {
         let phase = stream.random::<f64>();
         let mut config = *config;
@@ -62,48 +75,53 @@ impl Ejections {
         Self {
             config,
             stream,
-            servers: vec![Record::default(); setup.servers as usize],
+            servers: vec![ServerRecord::default(); setup.servers as usize],
             ejected: BTreeSet::new(),
-            next_look_ns: (phase * config.interval_ns as f64) as Nanos,
+            next_sweep_ns: (phase * config.interval_ns as f64) as Nanos,
         }
     }
 
-    /// Counts the end of an attempt that was sent at `sent_ns`. Returns whether its server is out from now on, if that
-    /// changes or is confirmed. `known`: servers known to the node.
+    /// Counts the outcome of an attempt that was sent at `sent_ns` and ended at `at_ns`. `known` is
+    /// the number of servers that the node knows.
+    ///
+    /// Returns `Some(true)` if the server is ejected or has failed its trial, `Some(false)` if it
+    /// has passed its trial, and `None` if nothing changes.
     pub fn count(
         &mut self,
         server: ServerId,
-        good: bool,
-        [sent_ns, at_ns]: [Nanos; 2],
+        is_ok: bool,
+        sent_ns: Nanos,
+        at_ns: Nanos,
         known: u32,
     ) -> Option<bool> {
         let record = &mut self.servers[server.index()];
-        record.good += u32::from(good);
-        record.bad += u32::from(!good);
-        record.failures_in_a_row = if good {
+        record.successes += u32::from(is_ok);
+        record.failures += u32::from(!is_ok);
+        record.consecutive_failures = if is_ok {
             0
         } else {
-            record.failures_in_a_row + 1
+            record.consecutive_failures + 1
         };
         if record.trial == Trial::Sent(sent_ns) {
             self.release(server);
-            if good {
-                self.servers[server.index()].times = 0;
+            if is_ok {
+                self.servers[server.index()].ejection_count = 0;
             } else {
-                self.put_out(server, at_ns);
+                self.mark_ejected(server, at_ns);
             }
-            return Some(!good);
+            return Some(!is_ok);
         }
         let limit = self.config.consecutive_failures;
-        let is_out = limit > 0 && record.failures_in_a_row >= limit;
-        if is_out {
-            // Also if too many are out already: then as many failures must follow again, as in Envoy.
-            record.failures_in_a_row = 0;
+        let is_over_limit = limit > 0 && record.consecutive_failures >= limit;
+        if is_over_limit {
+            // As in Envoy, the count restarts even if the cap prevents the ejection.
+            record.consecutive_failures = 0;
         }
-        (is_out && self.eject(server, at_ns, known)).then_some(true)
+        (is_over_limit && self.eject(server, at_ns, known)).then_some(true)
     }
 
-    /// An attempt is sent to a server. Returns whether it is a trial: no other may follow.
+    /// Records an attempt to `server`. Returns whether it is the trial, in which case the caller
+    /// must block further attempts.
     pub fn send(&mut self, server: ServerId, at_ns: Nanos) -> bool {
         let trial = &mut self.servers[server.index()].trial;
         let is_trial = *trial == Trial::Open;
@@ -113,7 +131,8 @@ impl Ejections {
         is_trial
     }
 
-    /// The end of an attempt will not be known: if it was a trial, there is another one. Returns whether it was.
+    /// Records that the outcome of an attempt will never be known. If it was the trial, a new trial
+    /// becomes due and the function returns `true`.
     pub fn abandon(&mut self, server: ServerId, sent_ns: Nanos) -> bool {
         let record = &mut self.servers[server.index()];
         let was_trial = record.trial == Trial::Sent(sent_ns);
@@ -123,111 +142,115 @@ impl Ejections {
         was_trial
     }
 
+    /// Ejects a server unless it is already ejected or the cap is reached. Returns whether it did.
     fn eject(&mut self, server: ServerId, at_ns: Nanos, known: u32) -> bool {
         let OutlierEjection {
             cap, max_ejected, ..
         } = self.config;
-        let most = max_ejected * f64::from(known);
-        let out = self.ejected.len() as f64;
+        let limit = max_ejected * f64::from(known);
+        let ejected = self.ejected.len() as f64;
         let fits = match cap {
-            EjectionCap::Never => out + 1.0 <= most,
-            EjectionCap::ButOne => out == 0.0 || out + 1.0 <= most,
-            EjectionCap::Once => out < most,
+            EjectionCap::Never => ejected + 1.0 <= limit,
+            EjectionCap::ButOne => ejected == 0.0 || ejected + 1.0 <= limit,
+            EjectionCap::Once => ejected < limit,
         };
         let is_new = fits && !self.ejected.contains(&server.0);
         if is_new {
-            self.put_out(server, at_ns);
+            self.mark_ejected(server, at_ns);
         }
         is_new
     }
 
-    /// Whether only health checks bring a server back.
+    /// Returns whether only health checks can end an ejection.
     pub fn end_by_checks(&self) -> bool {
         self.config.ends == EjectionEnd::Checks
     }
 
-    fn put_out(&mut self, server: ServerId, at_ns: Nanos) {
+    fn mark_ejected(&mut self, server: ServerId, at_ns: Nanos) {
         self.ejected.insert(server.0);
-        let ends_by_itself = !self.end_by_checks();
+        let expires = !self.end_by_checks();
         let record = &mut self.servers[server.index()];
-        record.until_ns = if ends_by_itself {
-            at_ns + self.config.length_ns(record.times, &mut self.stream)
+        record.until_ns = if expires {
+            at_ns + self.config.length_ns(record.ejection_count, &mut self.stream)
         } else {
             Nanos::MAX
         };
-        record.times += 1;
-        record.failures_in_a_row = 0;
+        record.ejection_count += 1;
+        record.consecutive_failures = 0;
     }
 
-    /// Ends an ejection; returns whether there was one.
+    /// Ends the ejection of a server. Returns whether the server was ejected.
     pub fn release(&mut self, server: ServerId) -> bool {
         self.servers[server.index()].trial = Trial::None;
         self.ejected.remove(&server.0)
     }
 
-    /// The quantum in which the present interval ends, or a trial may begin.
+    /// Returns the quantum of the next sweep, or of the next trial if that is earlier.
     pub fn due(&self, setup: &Setup) -> u64 {
         let has_trials = self.config.ends == EjectionEnd::Trial;
-        let out = self
+        let ejected = self
             .ejected
             .iter()
             .filter(|_| has_trials)
             .map(|&s| &self.servers[s as usize]);
-        let over = out
+        let expiries_ns = ejected
             .filter(|record| record.trial == Trial::None)
             .map(|record| record.until_ns);
         setup
             .ticks
-            .quantum_from(over.fold(self.next_look_ns, Nanos::min))
+            .quantum_from(expiries_ns.fold(self.next_sweep_ns, Nanos::min))
     }
 
+    /// Starts the trials that are due. At the end of an interval, also ends expired ejections and
+    /// ejects servers with a low success rate. `known` is the number of servers that the node
+    /// knows.
     pub fn look(&mut self, now_ns: Nanos, known: u32) -> Decision {
         let mut decision = Decision::default();
-        let is_sweep = self.next_look_ns <= now_ns;
-        let over = |server: &u32| {
-            let Record {
+        let is_sweep = self.next_sweep_ns <= now_ns;
+        let has_expired = |server: &u32| {
+            let ServerRecord {
                 until_ns, trial, ..
             } = self.servers[*server as usize];
             until_ns <= now_ns && trial == Trial::None
         };
         decision
-            .back
-            .extend(self.ejected.iter().copied().filter(over).map(ServerId));
+            .readmitted
+            .extend(self.ejected.iter().copied().filter(has_expired).map(ServerId));
         if self.config.ends == EjectionEnd::Trial {
-            for server in &decision.back {
+            for server in &decision.readmitted {
                 self.servers[server.index()].trial = Trial::Open;
             }
         } else if !is_sweep {
-            decision.back.clear();
+            decision.readmitted.clear();
         }
         if !is_sweep {
             return decision;
         }
-        while self.next_look_ns <= now_ns {
-            self.next_look_ns += self.config.interval_ns;
+        while self.next_sweep_ns <= now_ns {
+            self.next_sweep_ns += self.config.interval_ns;
         }
         for (server, record) in (0..).zip(&mut self.servers) {
             if !self.ejected.contains(&server) {
-                record.times = record.times.saturating_sub(1);
+                record.ejection_count = record.ejection_count.saturating_sub(1);
             }
         }
         if self.config.ends == EjectionEnd::Sweep {
             decision
-                .back
+                .readmitted
                 .iter()
                 .for_each(|server| _ = self.ejected.remove(&server.0));
         }
-        decision.out = self.outliers();
+        decision.ejected = self.outliers();
         decision
-            .out
+            .ejected
             .retain(|&server| self.eject(server, now_ns, known));
         for record in &mut self.servers {
-            (record.good, record.bad) = (0, 0);
+            (record.successes, record.failures) = (0, 0);
         }
         decision
     }
 
-    /// Servers in use with too low a success rate, in order.
+    /// Returns the servers that are not ejected and whose success rate is too low, sorted by ID.
     fn outliers(&self) -> Vec<ServerId> {
         let OutlierEjection {
             success_rate,
@@ -239,9 +262,9 @@ impl Ejections {
                 .map(ServerId)
                 .zip(&self.servers)
                 .filter(|(server, record)| {
-                    !self.ejected.contains(&server.0) && record.good + record.bad >= min_requests
+                    !self.ejected.contains(&server.0) && record.successes + record.failures >= min_requests
                 });
-            let rate = |r: &Record| f64::from(r.good) / f64::from(r.good + r.bad);
+            let rate = |r: &ServerRecord| f64::from(r.successes) / f64::from(r.successes + r.failures);
             let rates: Vec<_> = counted
                 .map(|(server, record)| (server, rate(record)))
                 .collect();
@@ -267,7 +290,7 @@ impl Ejections {
             below(rates, mean - rule.factor * libm::sqrt(variance))
         });
         if let Some(rule) = failure_share {
-            // At the limit too.
+            // `next_up` also ejects a server that is exactly at the threshold.
             let floor = (1.0 - rule.share).next_up();
             outliers.extend(below(rates(rule.min_requests, rule.min_hosts), floor));
             outliers.sort_unstable();
@@ -276,9 +299,9 @@ impl Ejections {
         outliers
     }
 
-    /// The end of the interval stays.
+    /// Clears all statistics and ejections, but keeps the time of the next sweep.
     pub fn reset(&mut self) {
-        self.servers.fill(Record::default());
+        self.servers.fill(ServerRecord::default());
         self.ejected.clear();
     }
 }
@@ -288,8 +311,8 @@ mod tests {
     use super::*;
     use crate::tests::fleet;
 
-    /// Ten servers, seen every 100 ns.
-    fn ejections(settings: &str) -> Ejections {
+    /// Returns a detector for ten servers that sweeps every 100 ns.
+    fn detector(settings: &str) -> Ejections {
         let text = format!(
             "outlier_ejection = {{ success_rate = {{ min_requests = 10 }}, max_ejected = 0.2 }}\n{settings}"
         );
@@ -305,50 +328,52 @@ mod tests {
             crate::base::ids::NodeId(0),
         );
         Ejections {
-            next_look_ns: 100,
+            next_sweep_ns: 100,
             ..Ejections::new(&setup, &config, stream)
         }
     }
 
-    fn fail(ejections: &mut Ejections, server: u32, at_ns: Nanos, known: u32) -> bool {
-        let count = |_| ejections.count(ServerId(server), false, [at_ns, at_ns], known);
+    /// Reports five consecutive failures, and returns whether the server was ejected.
+    fn fail(detector: &mut Ejections, server: u32, at_ns: Nanos, known: u32) -> bool {
+        let count = |_| detector.count(ServerId(server), false, at_ns, at_ns, known);
         (0..5).filter_map(count).any(|out| out)
     }
 
-    /// Fleets in which each server fails, and how many may be out at once. Sources: Envoy's changelog of 1.28 and its
-    /// `outlier_detection_impl.cc`; grpc-go `outlierdetection`.
+    /// Every server fails. Each case gives the fleet size and how many servers may be ejected
+    /// concurrently. Sources: the changelog of Envoy 1.28, Envoy's `outlier_detection_impl.cc`, and
+    /// `outlierdetection` in grpc-go.
     #[test]
-    fn caps_are_those_of_real_systems() {
-        for (cap, most) in [
+    fn ejection_caps_match_envoy_and_grpc() {
+        for (cap, cases) in [
             ("never", [(5, 0), (10, 1), (19, 1), (20, 2)]),
             ("but_one", [(5, 1), (10, 1), (19, 1), (20, 2)]),
             ("once", [(5, 1), (10, 1), (15, 2), (20, 2)]),
         ] {
-            for (servers, expected) in most {
-                let mut ejections = ejections(&format!(
+            for (servers, expected) in cases {
+                let mut detector = detector(&format!(
                     "servers.0.count = 20\noutlier_ejection.max_ejected = 0.1\noutlier_ejection.cap = '{cap}'"
                 ));
-                let out = (0..servers)
-                    .filter(|&s| fail(&mut ejections, s, 7, servers))
+                let ejected = (0..servers)
+                    .filter(|&s| fail(&mut detector, s, 7, servers))
                     .count();
-                assert_eq!(out, expected, "{cap} of {servers}");
+                assert_eq!(ejected, expected, "{cap} of {servers}");
             }
         }
     }
 
     #[test]
-    fn failures_in_a_row_eject_and_successes_between_do_not() {
-        let mut ejections = ejections("outlier_ejection.consecutive_failures = 3");
+    fn consecutive_failures_eject_and_a_success_resets_the_count() {
+        let mut detector = detector("outlier_ejection.consecutive_failures = 3");
         for (server, outcomes, expected) in [
             (0, "--+---", "     x"),
-            (1, "---", "  x"), // Two of ten.
+            (1, "---", "  x"), // This reaches the cap of two in ten.
             (2, "---", "   "),
             (0, "---", "   "), // It is ejected already.
             (2, "--", "  "),
         ] {
             let count = |c| {
-                ejections
-                    .count(ServerId(server), c == '+', [7, 7], 10)
+                detector
+                    .count(ServerId(server), c == '+', 7, 7, 10)
                     .is_some()
             };
             let ejected = outcomes
@@ -359,26 +384,27 @@ mod tests {
         }
     }
 
-    /// Times out of use [ns]. A sweep comes every 100 ns; four of them forgive four ejections.
+    /// The expected values are ejection durations. Sweeps are 100 ns apart, and four sweeps without
+    /// an ejection reduce the ejection count by four.
     #[test]
-    fn ejections_get_longer_and_are_forgiven() {
+    fn repeated_ejections_last_longer_until_the_count_decays() {
         for (growth, expected_ns) in [
             ("linear", [200, 300, 400, 400]),
             ("double", [200, 300, 400, 400]),
             ("none", [200; 4]),
         ] {
-            let mut ejections = ejections(&format!("outlier_ejection.growth = '{growth}'"));
+            let mut detector = detector(&format!("outlier_ejection.growth = '{growth}'"));
             let mut now_ns = 0;
             for expected_ns in expected_ns.into_iter().chain([200]) {
                 if expected_ns == 200 {
                     for _ in 0..4 {
                         now_ns += 100;
-                        ejections.look(now_ns, 10);
+                        detector.look(now_ns, 10);
                     }
                 }
-                assert!(fail(&mut ejections, 4, now_ns, 10));
+                assert!(fail(&mut detector, 4, now_ns, 10));
                 let start_ns = now_ns;
-                while ejections.look(now_ns, 10).back != [ServerId(4)] {
+                while detector.look(now_ns, 10).readmitted != [ServerId(4)] {
                     now_ns += 100;
                 }
                 assert_eq!(now_ns - start_ns, expected_ns, "{growth}");
@@ -386,36 +412,38 @@ mod tests {
         }
     }
 
-    /// Linkerd, NGINX: after its time a server gets one request, whose end decides.
+    /// As in Linkerd and NGINX, a server gets one request after its ejection, and the outcome
+    /// decides whether it returns.
     #[test]
-    fn one_request_tries_an_ejected_server() {
-        let mut ejections = ejections("outlier_ejection.ends = 'trial'");
+    fn a_trial_request_decides_whether_an_ejected_server_returns() {
+        let mut detector = detector("outlier_ejection.ends = 'trial'");
         let server = ServerId(4);
-        assert!(fail(&mut ejections, 4, 0, 10));
-        assert_eq!(ejections.look(149, 10).back, []);
-        assert_eq!(ejections.look(150, 10).back, [server]);
+        assert!(fail(&mut detector, 4, 0, 10));
+        assert_eq!(detector.look(149, 10).readmitted, []);
+        assert_eq!(detector.look(150, 10).readmitted, [server]);
         assert_eq!(
-            [160, 161].map(|at_ns| ejections.send(server, at_ns)),
+            [160, 161].map(|at_ns| detector.send(server, at_ns)),
             [true, false]
         );
-        // An attempt from before decides nothing.
-        assert_eq!(ejections.count(server, true, [0, 170], 10), None);
-        assert_eq!(ejections.count(server, false, [160, 170], 10), Some(true));
-        // The second time is twice as long.
+        // An attempt from before the trial does not decide it.
+        assert_eq!(detector.count(server, true, 0, 170, 10), None);
+        assert_eq!(detector.count(server, false, 160, 170, 10), Some(true));
+        // The second ejection lasts twice as long.
         assert_eq!(
-            [469, 470].map(|ns| ejections.look(ns, 10).back.len()),
+            [469, 470].map(|ns| detector.look(ns, 10).readmitted.len()),
             [0, 1]
         );
-        assert!(ejections.send(server, 480) && ejections.abandon(server, 480));
-        assert_eq!(ejections.look(490, 10).back, [server]);
-        assert!(ejections.send(server, 500));
-        assert_eq!(ejections.count(server, true, [500, 510], 10), Some(false));
-        assert!(!ejections.release(server));
+        assert!(detector.send(server, 480) && detector.abandon(server, 480));
+        assert_eq!(detector.look(490, 10).readmitted, [server]);
+        assert!(detector.send(server, 500));
+        assert_eq!(detector.count(server, true, 500, 510, 10), Some(false));
+        assert!(!detector.release(server));
     }
 
-    /// Nine servers at 100 % and one at 50 %: mean 0.95, standard deviation 0.15, floor 0.665.
+    /// With nine servers at 100% and one at 50%, the mean is 0.95, the standard deviation is 0.15,
+    /// and the threshold is 0.665.
     #[test]
-    fn rates_eject_outliers() {
+    fn a_low_success_rate_ejects_a_server() {
         for (settings, is_out) in [
             ("outlier_ejection.consecutive_failures = 0", true),
             ("outlier_ejection.success_rate = 'off'", false),
@@ -428,28 +456,28 @@ mod tests {
                 false,
             ),
         ] {
-            let mut ejections = ejections(settings);
+            let mut detector = detector(settings);
             for server in (0..10).map(ServerId) {
                 for attempt in 0..10 {
                     let is_good = server.0 != 3 || attempt % 2 == 0;
-                    assert_eq!(ejections.count(server, is_good, [1, 1], 10), None);
+                    assert_eq!(detector.count(server, is_good, 1, 1, 10), None);
                 }
             }
-            let out = if is_out {
+            let ejected = if is_out {
                 vec![ServerId(3)]
             } else {
                 Vec::new()
             };
             assert_eq!(
-                ejections.look(100, 10),
+                detector.look(100, 10),
                 Decision {
-                    back: Vec::new(),
-                    out
+                    readmitted: Vec::new(),
+                    ejected
                 },
                 "{settings}"
             );
             assert_eq!(
-                ejections.look(200, 10),
+                detector.look(200, 10),
                 Decision::default(),
                 "no responses, no rates"
             );

@@ -1,4 +1,5 @@
-//! Changes of the servers in use that come together (`discovery.merge_window`), as in Envoy's `scheduleUpdate`.
+//! Batches changes of server health that occur in quick succession (`discovery.merge_window`), like
+//! `scheduleUpdate` in Envoy.
 
 use std::collections::BTreeMap;
 
@@ -6,39 +7,46 @@ use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
 use crate::policy::view::barred::Reasons;
 
+/// The health changes that a node has decided but not yet applied to its view.
 #[derive(Clone, Debug)]
 pub struct Merging {
     window_ns: Nanos,
-    told_ns: Option<Nanos>,
-    /// When the untold changes are told [ns].
+    /// When the last batch was applied.
+    flushed_ns: Option<Nanos>,
+    /// When the pending changes are due. `None` if there are none.
     pub due_ns: Option<Nanos>,
-    /// Reasons not to use a server, for those where they have changed.
-    untold: BTreeMap<u32, Reasons>,
+    /// The new exclusion reasons of each server that has a pending change.
+    pending: BTreeMap<u32, Reasons>,
 }
 
 impl Merging {
+    /// Creates an empty batcher with a merge window of `window_ns`.
     pub const fn new(window_ns: Nanos) -> Self {
         Self {
             window_ns,
-            told_ns: None,
+            flushed_ns: None,
             due_ns: None,
-            untold: BTreeMap::new(),
+            pending: BTreeMap::new(),
         }
     }
 
+    /// Discards all pending changes.
     pub fn reset(&mut self) {
         *self = Self::new(self.window_ns);
     }
 
-    pub fn untold(&self, server: ServerId) -> Option<Reasons> {
-        self.untold.get(&server.0).copied()
+    /// Returns the exclusion reasons that `server` will have after the next batch, or `None` if it
+    /// has no pending change.
+    pub fn pending(&self, server: ServerId) -> Option<Reasons> {
+        self.pending.get(&server.0).copied()
     }
 
-    /// Told at once, unless others were within the window.
+    /// Queues a change. It is due immediately, unless a batch was applied within the last window.
+    /// In that case it is due one window later, or with a batch that is already pending.
     pub fn note(&mut self, server: ServerId, reasons: Reasons, at_ns: Nanos) {
         let is_soon = self
-            .told_ns
-            .is_some_and(|told_ns| at_ns <= told_ns + self.window_ns);
+            .flushed_ns
+            .is_some_and(|flushed_ns| at_ns <= flushed_ns + self.window_ns);
         let due_ns = if is_soon {
             at_ns + self.window_ns
         } else {
@@ -48,16 +56,16 @@ impl Merging {
             self.due_ns
                 .map_or(due_ns, |earlier_ns| earlier_ns.min(due_ns)),
         );
-        self.untold.insert(server.0, reasons);
+        self.pending.insert(server.0, reasons);
     }
 
-    /// What is told now.
+    /// Takes the pending changes, by server ID, if they are due at `now_ns`.
     pub fn take_due(&mut self, now_ns: Nanos) -> BTreeMap<u32, Reasons> {
         if self.due_ns.is_none_or(|due_ns| due_ns > now_ns) {
             return BTreeMap::new();
         }
-        (self.told_ns, self.due_ns) = (Some(now_ns), None);
-        std::mem::take(&mut self.untold)
+        (self.flushed_ns, self.due_ns) = (Some(now_ns), None);
+        std::mem::take(&mut self.pending)
     }
 }
 
@@ -66,16 +74,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_soon_after_others_come_together() {
-        let mut merging = Merging::new(100);
-        let mut told = Vec::new();
+    fn changes_soon_after_a_batch_are_applied_together() {
+        let mut batcher = Merging::new(100);
+        let mut applied = Vec::new();
         for now_ns in 0..400 {
             if [5, 30, 60, 250].contains(&now_ns) {
-                merging.note(ServerId(now_ns as u32), Reasons::EJECTED, now_ns);
+                batcher.note(ServerId(now_ns as u32), Reasons::EJECTED, now_ns);
             }
-            let due = merging.take_due(now_ns);
-            told.extend(due.into_keys().map(|server| (server, now_ns)));
+            let due = batcher.take_due(now_ns);
+            applied.extend(due.into_keys().map(|server| (server, now_ns)));
         }
-        assert_eq!(told, [(5, 5), (30, 130), (60, 130), (250, 250)]);
+        assert_eq!(applied, [(5, 5), (30, 130), (60, 130), (250, 250)]);
     }
 }

@@ -1,5 +1,8 @@
-//! What one load balancer concludes about the servers beyond their heartbeats: health checks, outlier ejection, slow
-//! start, panic. It results in reasons not to use a server ([`crate::policy::view::barred`]).
+//! How a node judges the health of servers beyond their heartbeats: active health checks, outlier
+//! detection, slow start and panic mode.
+//!
+//! [`HealthMonitor`] combines these mechanisms. Its result is a set of reasons to exclude each
+//! server from selection, which it stores in the node's view.
 
 pub mod checks;
 pub mod ejection;

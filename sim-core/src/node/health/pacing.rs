@@ -1,10 +1,12 @@
-//! How requests that wait at the load balancers go to servers that have come back.
+//! Limits how fast a node sends its queued requests to a server that has recovered.
 //!
-//! All load balancers see the same free capacity in a heartbeat, so each sends at most its share of it, and at least one
-//! request. Then it treats the server as full; each response releases one more.
+//! All nodes see the same free capacity in a heartbeat. To avoid overloading the server, each node
+//! sends at most its share of that capacity, rounded up. It then treats the server as full, and
+//! each response allows one more request.
 //!
-//! Exact shares were worse: with more load balancers than slots, some shares are unused while other queues last for seconds
-//! (20 load balancers, 8 slots: p99 2.7 s instead of 0.45 s, for 5 % fewer refusals).
+//! Exact shares performed worse. With more nodes than slots, some shares go unused while requests
+//! at other nodes wait for seconds. With 20 nodes and 8 slots, the p99 latency was 2.7 s instead of
+//! 0.45 s, in exchange for 5% fewer rejections.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +14,28 @@ use crate::base::ids::ServerId;
 use crate::config::setup::Setup;
 use crate::policy::view::View;
 
-/// Selections of full servers after which a node stops looking for free capacity.
+/// The number of times that a node may select a full server in one pass over its queue before it
+/// leaves the remaining requests waiting.
 pub const MISSES: u32 = 4;
 
+/// How many queued requests one node may still send to each server.
 #[derive(Clone, Debug)]
 pub struct Pacing {
     nodes: u32,
-    /// By server: the version of its heartbeat, and how many requests the node may still send.
-    shares: BTreeMap<u32, (u32, u32)>,
-}
+    shares: BTreeMap<u32, Allowance>,
+    }
+
+    /// What remains of a node's share of one server's free capacity.
+    #[derive(Clone, Copy, Debug)]
+    struct Allowance {
+        /// The version of the heartbeat that reported the free capacity.
+        version: u32,
+        /// The number of requests that the node may still send.
+        remaining: u32,
+    }
 
 impl Pacing {
+    /// Creates the state of a node that has not sent any queued request.
     pub fn new(setup: &Setup) -> Self {
         Self {
             nodes: setup.nodes,
@@ -30,28 +43,31 @@ impl Pacing {
         }
     }
 
-    /// A waiting request was sent to a server with `room` free slots.
-    pub fn send(&mut self, server: ServerId, room: u32, view: &mut View) {
+    /// Records that a queued request was sent to a server with `free_slots` free slots. Marks the
+    /// server as full in `view` if this uses up the node's share.
+    pub fn send(&mut self, server: ServerId, free_slots: u32, view: &mut View) {
         let version = view.versions[server];
-        let left = match self.shares.get(&server.0) {
-            Some(&(of, left)) if of == version => left,
-            _ => room.div_ceil(self.nodes),
+        let remaining = match self.shares.get(&server.0) {
+            Some(share) if share.version == version => share.remaining,
+            _ => free_slots.div_ceil(self.nodes),
         };
-        let left = left.saturating_sub(1);
-        self.shares.insert(server.0, (version, left));
-        if left == 0 {
+        let remaining = remaining.saturating_sub(1);
+        self.shares.insert(server.0, Allowance { version, remaining });
+        if remaining == 0 {
             view.mark_full(server);
         }
     }
 
-    /// A response frees a slot. A view that counts the requests of this node knows that.
+    /// Allows one more request after a response from a server whose share is used up. A view that
+    /// counts the node's own requests needs no such correction.
     pub fn release(&self, server: ServerId, view: &mut View) {
-        let is_spent = self.shares.get(&server.0) == Some(&(view.versions[server], 0));
+        let is_spent = self.shares.get(&server.0).is_some_and(|share| share.version == view.versions[server] && share.remaining == 0);
         if !view.own_sends && is_spent {
             view.count_room(server);
         }
     }
 
+    /// Discards all shares.
     pub fn reset(&mut self) {
         self.shares.clear();
     }

@@ -1,4 +1,8 @@
-//! The health rules of a load balancer: both engines share them.
+//! Combines the health mechanisms of one node and applies their decisions to its view. The engine
+//! and the reference engine both use this code.
+//!
+//! [`HealthMonitor::apply`] runs in control steps. The request path reports each attempt through
+//! [`HealthMonitor::on_send`] and [`HealthMonitor::on_attempt_end`].
 
 use std::collections::BTreeSet;
 
@@ -25,41 +29,63 @@ use crate::policy::view::barred::Reasons;
 use crate::policy::view::news::Heard;
 use crate::policy::view::{self, View};
 
-/// Conclusions of the load balancer itself; ignored in a panic.
-const JUDGED: Reasons = Reasons::CHECKS_FAILED.with(Reasons::EJECTED);
+/// The exclusion reasons that the node derives itself. Panic mode ignores them.
+const HEALTH_REASONS: Reasons = Reasons::CHECKS_FAILED.with(Reasons::EJECTED);
 
+/// What health checks or outlier detection have concluded about a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Healthy,
+    Unhealthy,
+}
+
+/// The health state of one node. Each optional mechanism is `None` unless the scenario uses it.
 #[derive(Component, Debug, Default)]
 pub struct HealthRules {
+    /// The ID of the node.
     pub node: u32,
+    /// Active health checks.
     pub checks: Option<Checks>,
-    ejections: Option<Ejections>,
+    detector: Option<Ejections>,
+    /// The slow starts of servers that have recently become available.
     pub warming: Option<SlowStarts>,
+    /// The limits on sending queued requests to recovered servers.
     pub pacing: Option<Pacing>,
-    merging: Option<Merging>,
-    /// Servers that left, by the quantum in which they are forgotten.
+    batcher: Option<Merging>,
+    /// The servers that have left, each preceded by the quantum in which the view drops it.
     tombstones: BTreeSet<(u64, u32)>,
+    /// Measures how quickly and how accurately the node detects failures.
     pub track: DetectionTracker,
-    /// Servers that may be used again. The owner tells the policy and empties the list.
+    /// The servers that have become usable again. The caller passes them to the policy and clears
+    /// the list.
     pub freed: Vec<ServerId>,
+    /// The servers that the view has dropped. The caller removes them from the gossip log and
+    /// clears the list.
     pub forgotten: Vec<ServerId>,
-    /// Share of usable servers below which there is a panic; 0: never.
+    /// The fraction of usable servers below which the node enters panic mode. 0 disables panic
+    /// mode.
     panic_threshold: f64,
-    /// Then silent servers are used too.
+    /// Whether the node is in panic mode, in which it also uses servers that are unhealthy or whose
+    /// heartbeats are overdue.
     pub panics: bool,
-    /// A server was ejected, or its trial began, since the last [`HealthRules::update_panic`].
+    /// Whether outlier detection has changed the state of a server since panic mode was last
+    /// evaluated.
     pub unsettled: bool,
     subset: Option<Subset>,
+    /// The node's connections to the servers.
     pub connections: Option<Connections>,
+    /// Whether the node is running, which includes a graceful shutdown.
     pub is_running: bool,
 }
 
-/// The bad requests that count against their servers.
+/// Returns the planned bad requests whose client errors count as failures of their servers. The
+/// list is empty unless outlier detection counts client errors.
 fn client_errors(setup: &Setup) -> &[Planned<u32>] {
     let counts = setup
         .health
         .outlier_ejection
         .as_ref()
-        .is_some_and(|own| own.client_errors);
+        .is_some_and(|config| config.client_errors);
     if counts {
         &setup.plan.bad_requests
     } else {
@@ -68,6 +94,7 @@ fn client_errors(setup: &Setup) -> &[Planned<u32>] {
 }
 
 impl HealthRules {
+    /// Creates the mechanisms that the scenario configures for `node`.
     pub fn new(setup: &Setup, node: NodeId) -> Self {
         let health = &setup.health;
         let checks = health
@@ -75,21 +102,21 @@ impl HealthRules {
             .as_ref()
             .map(|c| Checks::new(setup, c, node));
         let stream = || setup.node_stream(Purpose::Ejection, node);
-        let ejections = health
+        let detector = health
             .outlier_ejection
             .as_ref()
             .map(|e| Ejections::new(setup, e, stream()));
         let slow_start = health.discovery.slow_start.as_ref();
         let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
-        let judges = checks.is_some() || ejections.is_some();
+        let can_exclude = checks.is_some() || detector.is_some();
         Self {
             node: node.0,
-            panic_threshold: if judges { health.panic_threshold } else { 0.0 },
+            panic_threshold: if can_exclude { health.panic_threshold } else { 0.0 },
             checks,
-            ejections,
+            detector,
             warming: slow_start.map(|slow_start| SlowStarts::new(setup, slow_start, node)),
             pacing: is_paced.then(|| Pacing::new(setup)),
-            merging: health.discovery.merge_window_ns.map(Merging::new),
+            batcher: health.discovery.merge_window_ns.map(Merging::new),
             subset: Subset::new(setup, node),
             connections: Connections::new(setup, node),
             is_running: true,
@@ -97,13 +124,14 @@ impl HealthRules {
         }
     }
 
-    /// Selects the subset again. Returns the servers that the node forgets.
+    /// Recomputes the node's subset and restricts `view` to it. Returns the servers that were
+    /// removed from the subset.
     pub fn select_subset(&mut self, setup: &Setup, quantum: u64, view: &mut View) -> Vec<ServerId> {
         let Some(subset) = &mut self.subset else {
             return Vec::new();
         };
-        let (left, entered) = view.narrow(subset.pick(setup, subset::listed(setup, quantum)));
-        for &server in &left {
+        let (removed, entered) = view.narrow(subset.pick(setup, subset::listed(setup, quantum)));
+        for &server in &removed {
             self.track.forget(quantum * setup.ticks.quantum_ns, server);
         }
         self.track
@@ -115,64 +143,66 @@ impl HealthRules {
                 self.freed.push(server);
             }
         }
-        left
+        removed
     }
 
-    /// The first quantum after `quantum` in which the load balancer has something to do.
+    /// Returns the first quantum after `quantum` in which [`Self::apply`] has scheduled work.
     pub fn next_due(&self, setup: &Setup, quantum: u64) -> Option<u64> {
-        let judges = self.checks.is_some() || self.ejections.is_some();
-        let waits = !self.track.pending.is_empty() || !self.tombstones.is_empty();
-        if !judges && !waits && !self.unsettled {
+        let can_exclude = self.checks.is_some() || self.detector.is_some();
+        let has_pending = !self.track.pending.is_empty() || !self.tombstones.is_empty();
+        if !can_exclude && !has_pending && !self.unsettled {
             return None;
         }
-        // An iterator over an array of them takes ten times as long.
-        let first = |due: Option<u64>| due.unwrap_or(u64::MAX);
-        let due = first(self.unsettled.then_some(quantum + 1))
-            .min(first(self.track.look_due))
-            .min(first(
+        // This chain of `min` calls is ten times as fast as an iterator over an array.
+        let or_never = |due: Option<u64>| due.unwrap_or(u64::MAX);
+        let due = or_never(self.unsettled.then_some(quantum + 1))
+            .min(or_never(self.track.look_due))
+            .min(or_never(
                 client_errors(setup)
                     .iter()
-                    .map(|own| own.quantum)
-                    .find(|own| *own > quantum),
+                    .map(|bad_requests| bad_requests.quantum)
+                    .find(|due| *due > quantum),
             ))
-            .min(first(
+            .min(or_never(
                 self.checks
                     .as_ref()
                     .and_then(|checks| checks.next_due(quantum)),
             ))
-            .min(first(self.tombstones.first().map(|&(quantum, _)| quantum)))
-            .min(first(
-                self.ejections
+            .min(or_never(self.tombstones.first().map(|&(quantum, _)| quantum)))
+            .min(or_never(
+                self.detector
                     .as_ref()
-                    .map(|ejections| ejections.due(setup)),
+                    .map(|detector| detector.due(setup)),
             ))
-            .min(first(self.merging.as_ref().and_then(|merging| {
-                merging
+            .min(or_never(self.batcher.as_ref().and_then(|batcher| {
+                batcher
                     .due_ns
                     .map(|due_ns| setup.ticks.quantum_from(due_ns))
             })));
         (due < u64::MAX).then(|| due.max(quantum + 1))
     }
 
-    /// Applies the rules in a control step. While the load balancer is down nothing is decided, but times move on.
+    /// Runs one control step: processes heartbeats, health checks and outlier detection, and
+    /// updates `view`. While the node is down, only its timers advance.
     pub fn apply(&mut self, now: &Now<'_>, view: &mut View) {
         if self.is_running {
             for heard in view.take_heard() {
-                self.hear(now, &heard, view);
+                self.on_heartbeat(now, &heard, view);
             }
-            self.follow(now, view);
+            self.on_actual_changes(now, view);
             self.count_client_errors(now, view);
         }
-        self.check(now, view);
-        self.look(now, view);
+        self.run_checks(now, view);
+        self.sweep_outliers(now, view);
         if self.is_running {
-            self.tell(now, view);
-            self.forget_gone(now, view);
+            self.flush_updates(now, view);
+            self.expire_tombstones(now, view);
             self.update_panic(now, view);
             self.track.observe(now, view);
         }
     }
 
+    /// Reports the client errors of this quantum to outlier detection.
     fn count_client_errors(&mut self, now: &Now<'_>, view: &mut View) {
         for bad in client_errors(now.setup)
             .iter()
@@ -182,19 +212,20 @@ impl HealthRules {
                 (bad.first..bad.end).flat_map(|id| (0..bad.change).map(move |_| ServerId(id)))
             {
                 if view.reasons(server).is_empty() {
-                    self.count(server, false, [now.ns(); 2], view);
+                    self.count_outcome(server, false, now.ns(), now.ns(), view);
                 }
             }
         }
     }
 
-    /// Whether requests have told anything that the next control step has to deal with.
+    /// Returns whether the request path has left work for the next control step.
     pub fn has_news(&self) -> bool {
         self.unsettled || self.checks.as_ref().is_some_and(Checks::has_ended)
     }
 
-    /// A heartbeat has been merged into the view.
-    fn hear(&mut self, now: &Now<'_>, heard: &Heard, view: &mut View) {
+    /// Reacts to a heartbeat that was merged into the view. `heard` is the server's state before
+    /// the merge.
+    fn on_heartbeat(&mut self, now: &Now<'_>, heard: &Heard, view: &mut View) {
         self.track.hear(now, heard, view);
         let Heard {
             server,
@@ -213,7 +244,7 @@ impl HealthRules {
         let reasons = view.reasons(server);
         let was_available = before.is_empty() && now.silent_ns(stamp) >= now.ns();
         if reasons.is_empty() && !was_available {
-            self.warm(server, now.ns());
+            self.begin_slow_start(server, now.ns());
         }
         if reasons.has(Reasons::GONE) && !before.has(Reasons::GONE) {
             let ttl_ns = now.setup.health.discovery.tombstone_ttl_ns;
@@ -222,7 +253,7 @@ impl HealthRules {
         }
     }
 
-    /// The slow starts, while any are under way.
+    /// Returns the slow start weights, or `None` if no server is in slow start at `now_ns`.
     pub fn slow_starts(&self, now_ns: Nanos) -> Option<&dyn view::SlowStart> {
         let starts = self
             .warming
@@ -231,44 +262,47 @@ impl HealthRules {
         Some(starts)
     }
 
-    fn warm(&mut self, server: ServerId, now_ns: Nanos) {
+    fn begin_slow_start(&mut self, server: ServerId, now_ns: Nanos) {
         if let Some(warming) = &mut self.warming {
             warming.begin(server, now_ns);
         }
     }
 
-    fn free(&mut self, view: &mut View, server: ServerId, reason: Reasons, now_ns: Nanos) {
+    /// Removes one exclusion reason from a server. If that makes the server usable, its slow start
+    /// begins.
+    fn readmit(&mut self, view: &mut View, server: ServerId, reason: Reasons, now_ns: Nanos) {
         if view.unbar(server, reason) {
             self.freed.push(server);
-            self.warm(server, now_ns);
+            self.begin_slow_start(server, now_ns);
         }
     }
 
-    /// Adds or takes away a reason in `JUDGED`, at once or together with others.
-    fn judge(&mut self, view: &mut View, server: ServerId, change: (Reasons, bool), at_ns: Nanos) {
-        let (reason, is_out) = change;
-        if let Some(merging) = &mut self.merging {
-            let reasons = merging
-                .untold(server)
+    /// Adds or removes one of the `HEALTH_REASONS`, either immediately or with the next batch.
+    fn update_exclusion(&mut self, view: &mut View, server: ServerId, reason: Reasons, verdict: Verdict, at_ns: Nanos) {
+        let is_out = verdict == Verdict::Unhealthy;
+        if let Some(batcher) = &mut self.batcher {
+            let reasons = batcher
+                .pending(server)
                 .unwrap_or_else(|| view.reasons(server));
             let reasons = if is_out {
                 reasons.with(reason)
             } else {
                 reasons.without(reason)
             };
-            merging.note(server, reasons, at_ns);
+            batcher.note(server, reasons, at_ns);
         } else if is_out {
             view.bar(server, reason);
         } else {
-            self.free(view, server, reason, at_ns);
+            self.readmit(view, server, reason, at_ns);
         }
     }
 
-    fn tell(&mut self, now: &Now<'_>, view: &mut View) {
+    /// Applies the batched health changes to `view` if they are due.
+    fn flush_updates(&mut self, now: &Now<'_>, view: &mut View) {
         let due = self
-            .merging
+            .batcher
             .as_mut()
-            .map(|merging| merging.take_due(now.ns()));
+            .map(|batcher| batcher.take_due(now.ns()));
         for (server, reasons) in due.into_iter().flatten() {
             let before = view.known_state(ServerId(server));
             if before.reasons.has(Reasons::UNKNOWN) {
@@ -278,15 +312,15 @@ impl HealthRules {
                 if reasons.has(reason) {
                     view.bar(ServerId(server), reason);
                 } else {
-                    self.free(view, ServerId(server), reason, now.ns());
+                    self.readmit(view, ServerId(server), reason, now.ns());
                 }
             }
             self.track.review(now, &before, view);
         }
     }
 
-    /// Servers have come up or gone down.
-    fn follow(&mut self, now: &Now<'_>, view: &View) {
+    /// Reacts to the servers that have actually gone down or come up in this control step.
+    fn on_actual_changes(&mut self, now: &Now<'_>, view: &View) {
         self.track.follow(now, view);
         if let Some(connections) = &mut self.connections {
             connections.follow(now, self.node);
@@ -301,45 +335,45 @@ impl HealthRules {
         }
     }
 
-    /// Counts the health checks that have ended, and sends those that are due.
-    fn check(&mut self, now: &Now<'_>, view: &mut View) {
+    /// Processes the results of health checks, and sends the checks that are due.
+    fn run_checks(&mut self, now: &Now<'_>, view: &mut View) {
         let Some(checks) = &mut self.checks else {
             return;
         };
         for ended in checks.take_ended(now.setup, now.quantum) {
-            self.checked(now, &ended, view);
+            self.on_check_result(now, &ended, view);
         }
         let Some(checks) = &mut self.checks else {
             return;
         };
-        let is_out = |server| {
+        let is_down = |server| {
             let reasons = view.reasons(server);
-            let is_asked = self.is_running && !reasons.has(Reasons::UNUSABLE);
-            is_asked.then(|| reasons.has(Reasons::CHECKS_FAILED))
+            let is_checked = self.is_running && !reasons.has(Reasons::UNUSABLE);
+            is_checked.then(|| reasons.has(Reasons::CHECKS_FAILED))
         };
-        let sent = checks.send_due(now.setup, now.quantum, is_out);
+        let sent = checks.send_due(now.setup, now.quantum, is_down);
         self.track.detection.checks += sent;
     }
 
-    fn checked(&mut self, now: &Now<'_>, ended: &Ended, view: &mut View) {
+    fn on_check_result(&mut self, now: &Now<'_>, ended: &Ended, view: &mut View) {
         let server = ended.server;
         let before = view.known_state(server);
-        let untold = self
-            .merging
+        let pending = self
+            .batcher
             .as_ref()
-            .and_then(|merging| merging.untold(server));
-        let is_out = untold.unwrap_or(before.reasons).has(Reasons::CHECKS_FAILED);
-        let ends = now
+            .and_then(|batcher| batcher.pending(server));
+        let is_out = pending.unwrap_or(before.reasons).has(Reasons::CHECKS_FAILED);
+        let ends_ejections = now
             .setup
             .health
             .health_checks
             .is_some_and(|checks| checks.end_ejections);
-        let ejections = self
-            .ejections
+        let detector = self
+            .detector
             .as_mut()
-            .filter(|ejections| !ejections.end_by_checks());
-        if ended.passed() && ends && ejections.is_some_and(|ejections| ejections.release(server)) {
-            self.judge(view, server, (Reasons::EJECTED, false), now.ns());
+            .filter(|detector| !detector.end_by_checks());
+        if ended.passed() && ends_ejections && detector.is_some_and(|detector| detector.release(server)) {
+            self.update_exclusion(view, server, Reasons::EJECTED, Verdict::Healthy, now.ns());
         }
         let Some(checks) = &mut self.checks else {
             return;
@@ -348,21 +382,25 @@ impl HealthRules {
         let Some(is_out) = change.filter(|_| !before.reasons.has(Reasons::UNUSABLE)) else {
             return;
         };
-        if let Some(ejections) = self.ejections.as_mut().filter(|own| own.end_by_checks())
+        if let Some(detector) = self.detector.as_mut().filter(|detector| detector.end_by_checks())
             && !is_out
         {
-            ejections.release(server);
+            detector.release(server);
         }
-        self.judge(view, server, (Reasons::CHECKS_FAILED, is_out), now.ns());
+        let verdict = if is_out { Verdict::Unhealthy } else { Verdict::Healthy };
+        self.update_exclusion(view, server, Reasons::CHECKS_FAILED, verdict, now.ns());
         self.track.review(now, &before, view);
     }
 
-    /// The server of a connection that stands.
+    /// Returns the server of a persistent connection, or `None` if it is closed or the node has no
+    /// such connections.
     pub fn connected(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
         self.connections.as_ref()?.server(connection, at_ns)
     }
 
-    /// An attempt takes a connection: a hedge has one of its own. Returns whether its server has to work for that.
+    /// Acquires a connection for an attempt, and returns whether the server must perform a
+    /// handshake. `connection` is `None` for a hedge, which does not use the persistent connection
+    /// of its request.
     #[inline]
     pub fn connect(
         &mut self,
@@ -370,35 +408,37 @@ impl HealthRules {
         connection: Option<u32>,
         server: ServerId,
         at_ns: Nanos,
-        meters: &mut NodeResult,
+        counters: &mut NodeResult,
     ) -> bool {
         let Some(connections) = &mut self.connections else {
             return false;
         };
         let opening = connections.send(setup, connection, server, at_ns);
-        meters.connections += u64::from(opening != Opening::None);
+        counters.connections += u64::from(opening != Opening::None);
         opening == Opening::Paid
     }
 
-    /// An attempt is sent to a server.
+    /// Records that an attempt was sent. If it is the trial of an ejected server, excludes the
+    /// server until the outcome is known.
     #[inline]
     pub fn sent(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
-        if let Some(ejections) = &mut self.ejections
-            && ejections.send(server, at_ns)
+        if let Some(detector) = &mut self.detector
+            && detector.send(server, at_ns)
         {
             view.bar(server, Reasons::EJECTED);
             self.unsettled = true;
         }
     }
 
-    /// The end of an attempt says nothing about its server.
+    /// Records that an attempt has ended in a way that says nothing about the health of its server.
     pub fn abandon(&mut self, server: ServerId, sent_ns: Nanos) {
-        if let Some(ejections) = &mut self.ejections {
-            self.unsettled |= ejections.abandon(server, sent_ns);
+        if let Some(detector) = &mut self.detector {
+            self.unsettled |= detector.abandon(server, sent_ns);
         }
     }
 
-    /// Nobody waits any longer for the end of an attempt.
+    /// Records that the node has stopped waiting for an attempt. If `is_blamed`, the attempt counts
+    /// as a failure of its server.
     pub fn give_up(
         &mut self,
         server: ServerId,
@@ -413,15 +453,15 @@ impl HealthRules {
         }
     }
 
-    /// A server answers a health check.
+    /// Records the response to a health check.
     pub fn check_answered(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
         if let Some(checks) = &mut self.checks {
             checks.answer(server, number, at_ns, status);
         }
     }
 
-    /// Forgets servers that left long enough ago and have not come back.
-    fn forget_gone(&mut self, now: &Now<'_>, view: &mut View) {
+    /// Drops the servers whose tombstones have expired from the view, unless they have returned.
+    fn expire_tombstones(&mut self, now: &Now<'_>, view: &mut View) {
         let later = self.tombstones.split_off(&(now.quantum + 1, 0));
         for (_, server) in std::mem::replace(&mut self.tombstones, later) {
             let server = ServerId(server);
@@ -432,43 +472,45 @@ impl HealthRules {
         }
     }
 
-    /// Ejects servers for their success rate, and ends ejections.
-    fn look(&mut self, now: &Now<'_>, view: &mut View) {
-        let is_due = |ejections: &&mut Ejections| ejections.due(now.setup) <= now.quantum;
-        let Some(ejections) = self.ejections.as_mut().filter(is_due) else {
+    /// Ends expired ejections and ejects servers with a low success rate, if that is due.
+    fn sweep_outliers(&mut self, now: &Now<'_>, view: &mut View) {
+        let is_due = |detector: &&mut Ejections| detector.due(now.setup) <= now.quantum;
+        let Some(detector) = self.detector.as_mut().filter(is_due) else {
             return;
         };
-        let decision = ejections.look(now.ns(), view.known());
-        for server in decision.back {
-            self.judge(view, server, (Reasons::EJECTED, false), now.ns());
+        let decision = detector.look(now.ns(), view.known());
+        for server in decision.readmitted {
+            self.update_exclusion(view, server, Reasons::EJECTED, Verdict::Healthy, now.ns());
         }
-        for server in decision.out {
+        for server in decision.ejected {
             self.eject(server, now.ns(), view);
         }
     }
 
+    /// Excludes a server that outlier detection has ejected. If only health checks can end the
+    /// ejection, the server is treated as if it had failed them.
     fn eject(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
         self.track.detection.ejections += 1;
-        let lasts = self
-            .ejections
+        let ends_by_checks = self
+            .detector
             .as_ref()
             .is_some_and(Ejections::end_by_checks);
         let mut reason = Reasons::EJECTED;
-        if let Some(checks) = self.checks.as_mut().filter(|_| lasts) {
+        if let Some(checks) = self.checks.as_mut().filter(|_| ends_by_checks) {
             checks.take_out(server, at_ns);
             reason = Reasons::CHECKS_FAILED;
         }
-        self.judge(view, server, (reason, true), at_ns);
+        self.update_exclusion(view, server, reason, Verdict::Unhealthy, at_ns);
     }
 
-    /// Starts or ends a panic: with too few usable servers, reasons in `JUDGED` are ignored.
+    /// Enters panic mode if too few servers are usable, and leaves it otherwise.
     fn update_panic(&mut self, now: &Now<'_>, view: &mut View) {
         self.unsettled = false;
         if self.panic_threshold == 0.0 {
             return;
         }
         let known = view.known();
-        let usable = known.saturating_sub(view.count_barred(JUDGED));
+        let usable = known.saturating_sub(view.count_barred(HEALTH_REASONS));
         let panics = f64::from(usable) < self.panic_threshold * f64::from(known);
         if panics && !self.panics {
             self.track.detection.panics += 1;
@@ -476,10 +518,11 @@ impl HealthRules {
         }
         self.panics = panics;
         self.freed
-            .extend(view.waive(if panics { JUDGED } else { Reasons::NONE }));
+            .extend(view.waive(if panics { HEALTH_REASONS } else { Reasons::NONE }));
     }
 
-    /// An attempt that was sent at `sent_ns` has ended; `status` is `None` after a timeout.
+    /// Records the end of an attempt that was sent at `sent_ns`. `status` is `None` if it timed
+    /// out.
     #[inline]
     pub fn response(
         &mut self,
@@ -493,10 +536,10 @@ impl HealthRules {
         if is_ok && let Some(inspector) = view.inspector() {
             inspector.measure(server.0, at_ns, at_ns - sent_ns);
         }
-        if let (Some(all), Some(Status::Ok | Status::Failed | Status::Full)) =
+        if let (Some(connections), Some(Status::Ok | Status::Failed | Status::Full)) =
             (&mut self.connections, status)
         {
-            all.answered(server);
+            connections.answered(server);
         }
         if status == Some(Status::Full) {
             return self.abandon(server, sent_ns);
@@ -505,39 +548,43 @@ impl HealthRules {
             self.checks
                 .iter_mut()
                 .for_each(|checks| checks.lose(server, at_ns));
-            self.connections.iter_mut().for_each(|all| all.lose(server));
+            self.connections.iter_mut().for_each(|connections| connections.lose(server));
         }
         if let (Some(pacing), Some(_)) = (&self.pacing, status) {
             pacing.release(server, view);
         }
-        self.count(server, is_ok, [sent_ns, at_ns], view);
+        self.count_outcome(server, is_ok, sent_ns, at_ns, view);
     }
 
+    /// Reports the outcome of an attempt to outlier detection, and applies its decision.
     #[inline]
-    fn count(
+    fn count_outcome(
         &mut self,
         server: ServerId,
         is_ok: bool,
-        [sent_ns, at_ns]: [Nanos; 2],
+        sent_ns: Nanos,
+        at_ns: Nanos,
         view: &mut View,
     ) {
-        let Some(ejections) = &mut self.ejections else {
+        let Some(detector) = &mut self.detector else {
             return;
         };
-        match ejections.count(server, is_ok, [sent_ns, at_ns], view.known()) {
+        match detector.count(server, is_ok, sent_ns, at_ns, view.known()) {
             Some(true) => self.eject(server, at_ns, view),
-            Some(false) => self.judge(view, server, (Reasons::EJECTED, false), at_ns),
+            Some(false) => self.update_exclusion(view, server, Reasons::EJECTED, Verdict::Healthy, at_ns),
             None => return,
         }
         self.unsettled = true;
     }
 
+    /// Stops the node at the end of the run, and takes its detection statistics.
     pub fn finish(&mut self, now: &Now<'_>, view: &View) -> DetectionTimes {
         self.stop(now, view);
         std::mem::take(&mut self.track.detection)
     }
 
-    /// The node stops and forgets everything but its statistics.
+    /// Clears all state except the statistics, because the node has stopped. Does nothing if it is
+    /// already stopped.
     pub fn stop(&mut self, now: &Now<'_>, view: &View) {
         if !std::mem::replace(&mut self.is_running, false) {
             return;
@@ -550,10 +597,10 @@ impl HealthRules {
             }
         }
         self.checks.iter_mut().for_each(Checks::reset);
-        self.ejections.iter_mut().for_each(Ejections::reset);
+        self.detector.iter_mut().for_each(Ejections::reset);
         self.warming.iter_mut().for_each(SlowStarts::reset);
         self.pacing.iter_mut().for_each(Pacing::reset);
-        self.merging.iter_mut().for_each(Merging::reset);
+        self.batcher.iter_mut().for_each(Merging::reset);
         self.connections.iter_mut().for_each(Connections::reset);
         self.tombstones.clear();
         self.track.stop(now, view);
@@ -561,6 +608,7 @@ impl HealthRules {
         self.panics = false;
     }
 
+    /// Records that the node starts in `quantum`.
     pub const fn start(&mut self, quantum: u64) {
         self.is_running = true;
         self.track.started = quantum;

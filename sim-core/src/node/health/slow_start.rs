@@ -1,7 +1,9 @@
-//! Slow start ([`SlowStart`]): a server that has just become available gets only a part of its requests.
+//! Slow start ([`SlowStart`]): a server that has just become available gets a gradually increasing
+//! fraction of its normal traffic.
 //!
-//! Policies with weights scale them, as Envoy does. Those of other policies select as always, and a selection stands with
-//! this probability. Otherwise the load balancer selects once more, without this server.
+//! Weighted policies multiply the server's weight by that fraction, as Envoy does. Other policies
+//! select as usual, and the node accepts the selection with that probability. If it does not, it
+//! selects once more without the server.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +14,19 @@ use crate::config::SlowStart;
 use crate::config::setup::Setup;
 use crate::policy::view::{self, SlowStart as _};
 
+/// The slow starts that one node applies.
 #[derive(Clone, Debug)]
 pub struct SlowStarts {
     config: SlowStart,
     stream: Stream,
+    /// When the latest slow start of each server began.
     since_ns: BTreeMap<u32, Nanos>,
-    /// When the last one ends.
+    /// When the last slow start ends.
     until_ns: Nanos,
 }
 
 impl SlowStarts {
+    /// Creates the state of `node`, with no server in slow start.
     pub fn new(setup: &Setup, config: &SlowStart, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::SlowStart, node);
         Self {
@@ -32,20 +37,25 @@ impl SlowStarts {
         }
     }
 
+    /// Begins or restarts the slow start of `server`.
     pub fn begin(&mut self, server: ServerId, now_ns: Nanos) {
         self.since_ns.insert(server.0, now_ns);
         self.until_ns = now_ns.saturating_add(self.config.window_ns);
     }
 
+    /// Returns whether any server is in slow start at `now_ns`.
     pub const fn are_under_way(&self, now_ns: Nanos) -> bool {
         now_ns < self.until_ns
     }
 
+    /// Randomly decides whether to accept the selection of `server`. A server that is not in slow
+    /// start is always accepted.
     pub fn stands(&mut self, server: ServerId, now_ns: Nanos) -> bool {
         let share = self.weight_share(server, now_ns);
         share >= 1.0 || self.stream.random::<f64>() < share
     }
 
+    /// Ends all slow starts.
     pub fn reset(&mut self) {
         self.since_ns.clear();
         self.until_ns = 0;
@@ -57,9 +67,9 @@ impl view::SlowStart for SlowStarts {
         let Some(&since_ns) = self.since_ns.get(&server.0) else {
             return 1.0;
         };
-        let passed_ns = now_ns.saturating_sub(since_ns);
-        if passed_ns < self.config.window_ns {
-            self.config.share(passed_ns)
+        let elapsed_ns = now_ns.saturating_sub(since_ns);
+        if elapsed_ns < self.config.window_ns {
+            self.config.share(elapsed_ns)
         } else {
             1.0
         }

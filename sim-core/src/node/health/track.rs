@@ -1,14 +1,16 @@
-//! How well the failure detectors of one load balancer work, compared with the actual state of the servers.
+//! Measures how well a node detects failures, by comparing its view with the actual state of the
+//! servers.
 //!
-//! * *Detection time*: from the crash of a server until it counts as unavailable, for any reason. If it already did, there is
-//!   nothing to detect.
-//! * *Missed failure*: the server is back before its crash was detected.
-//! * *Recovery time*: from the return of a server until it counts as available.
-//! * *Discovery time*: from the start of a server until its first heartbeat arrives.
-//! * *False failure*: from when a healthy server is marked as failed by silence or health checks until it no longer is,
-//!   or is no longer healthy. It is healthy if it has been up since before its last heartbeat.
+//! * *Detection time* runs from the crash of a server until the node considers it unavailable, for
+//!   any reason. A server that was already unavailable yields no sample.
+//! * A *missed failure* is a crash from which the server recovers before it is detected.
+//! * *Recovery time* runs from the return of a server until the node considers it available.
+//! * *Discovery time* runs from the start of a server until its first heartbeat arrives.
+//! * A *false failure* is a period in which overdue heartbeats or health checks mark a healthy
+//!   server as failed. A server is healthy if it has been up since before its last known heartbeat.
 //!
-//! A failure by silence begins one timeout after the last heartbeat was sent, everything else in control steps.
+//! A server with overdue heartbeats fails exactly one timeout after its last heartbeat was sent.
+//! All other changes take place in control steps.
 
 use std::collections::BTreeMap;
 
@@ -22,54 +24,73 @@ use crate::policy::view::barred::{BARRED, Reasons};
 use crate::policy::view::news::Heard;
 use crate::policy::view::{Freshness, View};
 
+/// Collects the failure detection statistics of one node.
 #[derive(Clone, Debug, Default)]
 pub struct DetectionTracker {
-    /// By server, changes that are not yet detected: whether it came up, and when [quanta].
-    pub pending: BTreeMap<u32, (bool, u64)>,
-    /// When the next crash may be detected by silence [quanta].
+    /// The crashes and recoveries that the node has not detected yet, by server ID.
+    pub pending: BTreeMap<u32, UndetectedChange>,
+    /// The earliest quantum in which a heartbeat timeout can reveal a pending crash.
     pub look_due: Option<u64>,
-    /// [`View::changes`] at the last look at all of `pending`, unless that has changed.
-    looked: Option<u64>,
-    /// Healthy servers that are marked as failed: since when [ns]. Without those that have become silent since the last
-    /// change of what is known of them.
-    mistaken: BTreeMap<u32, Nanos>,
-    /// When servers came into the subset [quanta].
+    /// The value of [`View::changes`] at the last scan of `pending`. `None` forces a new scan.
+    scanned_changes: Option<u64>,
+    /// The start time of each ongoing false failure. A false failure from a heartbeat timeout is
+    /// only entered when the server's state next changes.
+    false_failure_since_ns: BTreeMap<u32, Nanos>,
+    /// The quantum in which each server entered the node's subset, until its first heartbeat.
     pub entered: BTreeMap<u32, u64>,
+    /// The quantum in which the node last started.
     pub started: u64,
+    /// The statistics so far.
     pub detection: DetectionTimes,
 }
 
-/// A control step, and the actual state in it.
+/// A crash or recovery that a node's view does not reflect yet.
+#[derive(Clone, Copy, Debug)]
+pub struct UndetectedChange {
+    /// Whether the server came up, as opposed to going down.
+    is_up: bool,
+    /// When the change happened.
+    quantum: u64,
+}
+
+/// The context of one control step: its time and the true state of the fleet.
 #[derive(Clone, Copy)]
 pub struct Now<'a> {
+    /// The parameters of the run.
     pub setup: &'a Setup,
+    /// Which servers are actually up.
     pub truth: &'a ActualState,
+    /// The active network partitions.
     pub links: &'a Links,
+    /// The quantum that this step starts.
     pub quantum: u64,
 }
 
 impl Now<'_> {
+    /// Returns the time of this control step.
     pub fn ns(&self) -> Nanos {
         self.quantum * self.setup.ticks.quantum_ns
     }
 
-    /// Whether `node` is told that its connections to a server that has just gone down or come up have ended.
+    /// Returns whether `node` receives a connection reset from a server that has just gone down or
+    /// come up. It does not if the server hangs or a partition blocks the reset.
     pub fn ends_connections(&self, node: u32, server: ServerId) -> bool {
         !self.truth.hangs(server) && !self.links.cut_to_node(server.0, node)
     }
 
-    /// When a server fails by silence whose last heartbeat has this stamp.
+    /// Returns when a server times out if its last heartbeat was sent in the quantum `stamp`.
     pub fn silent_ns(&self, stamp: u32) -> Nanos {
         u64::from(stamp).saturating_mul(self.setup.ticks.quantum_ns) + self.setup.silence_ns
     }
 
-    /// Whether a server is marked as failed by silence or health checks.
+    /// Returns whether overdue heartbeats or health checks mark a server as failed.
     fn is_failed(&self, known: &Heard) -> bool {
         let is_silent = self.silent_ns(known.stamp) < self.ns();
         !known.reasons.has(Reasons::UNUSABLE)
             && (is_silent || known.reasons.has(Reasons::CHECKS_FAILED))
     }
 
+    /// Returns the oldest heartbeat timestamp that has not timed out, in quanta.
     pub fn oldest_live(&self) -> u32 {
         Freshness::on_boundary(self.setup, self.quantum).oldest_live(self.ns())
     }
@@ -80,7 +101,8 @@ impl Now<'_> {
 }
 
 impl DetectionTracker {
-    /// A heartbeat has been merged into the view.
+    /// Updates the statistics after a heartbeat was merged into `view`. `heard` is the server's
+    /// state before the merge.
     pub fn hear(&mut self, now: &Now<'_>, heard: &Heard, view: &View) {
         let Heard {
             server,
@@ -101,76 +123,78 @@ impl DetectionTracker {
         let silent_ns = now.silent_ns(stamp);
         if reasons.is_empty()
             && silent_ns < now.ns()
-            && let Some(&(false, down)) = self.pending.get(&server.0)
+            && let Some(&UndetectedChange { is_up: false, quantum: down_quantum }) = self.pending.get(&server.0)
         {
-            self.detect(now, server, silent_ns, down);
+            self.record_detection(now, server, silent_ns, down_quantum);
         }
         self.review(now, heard, view);
     }
 
-    /// Begins or ends a false failure. What is known of a server has changed: `before` is what it was.
+    /// Begins or ends a false failure after the state of a server in `view` has changed. `before`
+    /// is its previous state.
     pub fn review(&mut self, now: &Now<'_>, before: &Heard, view: &View) {
         let server = before.server;
         if now.truth.up_since(server, before.version) {
-            self.note_silence(now, before);
+            self.record_overdue_heartbeat(now, before);
         }
         let known = view.known_state(server);
         if !now.is_failed(&known) {
-            self.end_false(now.ns(), server);
+            self.end_false_failure(now.ns(), server);
         } else if !now.is_failed(before) && now.truth.up_since(server, known.version) {
-            self.mistaken.entry(server.0).or_insert(now.ns());
+            self.false_failure_since_ns.entry(server.0).or_insert(now.ns());
         }
     }
 
-    /// Notes since when a healthy server has been silent, if it is.
-    fn note_silence(&mut self, now: &Now<'_>, known: &Heard) {
+    /// Begins a false failure if the heartbeats of a healthy server are overdue.
+    fn record_overdue_heartbeat(&mut self, now: &Now<'_>, known: &Heard) {
         let silent_ns = now.silent_ns(known.stamp);
         if silent_ns < now.ns()
             && !known
                 .reasons
                 .has(Reasons::UNUSABLE.with(Reasons::CHECKS_FAILED))
         {
-            self.mistaken.entry(known.server.0).or_insert(silent_ns);
+            self.false_failure_since_ns.entry(known.server.0).or_insert(silent_ns);
         }
     }
 
-    fn end_false(&mut self, at_ns: Nanos, server: ServerId) {
-        if let Some(begin_ns) = self.mistaken.remove(&server.0) {
+    fn end_false_failure(&mut self, at_ns: Nanos, server: ServerId) {
+        if let Some(begin_ns) = self.false_failure_since_ns.remove(&server.0) {
             self.detection.false_failures += 1;
             self.detection.false_failure_ns += u128::from(at_ns - begin_ns);
         }
     }
 
-    fn detect(&mut self, now: &Now<'_>, server: ServerId, at_ns: Nanos, down: u64) {
-        let down_ns = down * now.setup.ticks.quantum_ns;
+    /// Records that a crash in `down_quantum` was detected at `at_ns`.
+    fn record_detection(&mut self, now: &Now<'_>, server: ServerId, at_ns: Nanos, down_quantum: u64) {
+        let down_ns = down_quantum * now.setup.ticks.quantum_ns;
         self.detection
             .detection_ns
             .push(at_ns.saturating_sub(down_ns));
         self.pending.remove(&server.0);
     }
 
-    /// Records which servers came up or went down.
+    /// Records the servers that have actually gone down or come up in this control step.
     pub fn follow(&mut self, now: &Now<'_>, view: &View) {
         for &(server, up) in &now.truth.changed {
-            self.looked = None;
-            self.look(now, view, server);
+            self.scanned_changes = None;
+            self.resolve_pending(now, view, server);
             let known = view.known_state(server);
             if !up {
                 if now.truth.since(server) <= known.version {
-                    self.note_silence(now, &known);
+                    self.record_overdue_heartbeat(now, &known);
                 }
-                self.end_false(now.ns(), server);
+                self.end_false_failure(now.ns(), server);
             }
             let undetected = self.pending.remove(&server.0);
             if known.reasons.has(Reasons::UNUSABLE) || now.truth.is_leaving(server) {
                 continue;
             }
-            if up && undetected.is_some_and(|(up, _)| !up) {
+            if up && undetected.is_some_and(|change| !change.is_up) {
                 self.detection.missed_failures += 1;
             } else if now.is_available(view, server) != up {
-                self.pending.insert(server.0, (up, now.quantum));
+                self.pending.insert(server.0, UndetectedChange { is_up: up, quantum: now.quantum });
             } else if known.reasons.has(Reasons::DOWN) {
-                // Perfect information.
+                // With an oracle view, the node detects a crash immediately.
                 self.detection.detection_ns.push(0);
             } else if !up {
                 self.detection.crashed_unused += 1;
@@ -178,27 +202,28 @@ impl DetectionTracker {
         }
     }
 
-    /// Finds changes that are detected by now.
+    /// Records the pending crashes and recoveries that `view` now reflects.
     pub fn observe(&mut self, now: &Now<'_>, view: &View) {
-        if self.looked == Some(view.changes()) && self.look_due.is_none_or(|due| due > now.quantum)
+        if self.scanned_changes == Some(view.changes()) && self.look_due.is_none_or(|due| due > now.quantum)
         {
             debug_assert_eq!(self.detected(now, view).0, [], "detected too early");
             return;
         }
-        self.looked = Some(view.changes());
+        self.scanned_changes = Some(view.changes());
         let (detected, oldest) = self.detected(now, view);
         for server in detected {
-            self.look(now, view, server);
+            self.resolve_pending(now, view, server);
         }
         let quantum_ns = now.setup.ticks.quantum_ns;
         self.look_due = oldest.map(|stamp| now.silent_ns(stamp) / quantum_ns + 1);
     }
 
-    /// Servers whose change is detected, sorted; and the oldest stamp of the other crashed ones.
+    /// Returns the servers whose pending change `view` reflects, sorted by ID, and the oldest
+    /// heartbeat timestamp among the crashed servers that are still undetected.
     fn detected(&self, now: &Now<'_>, view: &View) -> (Vec<ServerId>, Option<u32>) {
         let oldest_live = now.oldest_live();
         let (mut detected, mut oldest) = (Vec::new(), None);
-        for (&server, &(up, _)) in &self.pending {
+        for (&server, &UndetectedChange { is_up: up, .. }) in &self.pending {
             let stamp = view.states[ServerId(server)].sent_quantum;
             if (stamp >= oldest_live) == up {
                 detected.push(ServerId(server));
@@ -209,9 +234,9 @@ impl DetectionTracker {
         (detected, oldest)
     }
 
-    /// Ends a pending change if the view shows it.
-    fn look(&mut self, now: &Now<'_>, view: &View, server: ServerId) {
-        let Some(&(up, since)) = self.pending.get(&server.0) else {
+    /// Records the detection or recovery time of `server` if `view` reflects its pending change.
+    fn resolve_pending(&mut self, now: &Now<'_>, view: &View, server: ServerId) {
+        let Some(&UndetectedChange { is_up: up, quantum: since }) = self.pending.get(&server.0) else {
             return;
         };
         if now.is_available(view, server) != up {
@@ -229,17 +254,19 @@ impl DetectionTracker {
             } else {
                 now.silent_ns(stamp)
             };
-            self.detect(now, server, at_ns, since);
+            self.record_detection(now, server, at_ns, since);
         }
     }
 
+    /// Stops tracking a server that has left the node's subset.
     pub fn forget(&mut self, at_ns: Nanos, server: ServerId) {
         self.entered.remove(&server.0);
         self.pending.remove(&server.0);
-        self.end_false(at_ns, server);
+        self.end_false_failure(at_ns, server);
     }
 
-    /// The node stops, or the run ends. False failures last until now.
+    /// Ends all false failures and clears everything but the statistics. Call it when the node
+    /// stops or the run ends.
     pub fn stop(&mut self, now: &Now<'_>, view: &View) {
         let oldest_live = now.oldest_live();
         for (server, _) in view
@@ -248,11 +275,11 @@ impl DetectionTracker {
             .filter(|(_, state)| state.sent_quantum < oldest_live)
         {
             if now.truth.up_since(server, view.versions[server]) {
-                self.note_silence(now, &view.known_state(server));
+                self.record_overdue_heartbeat(now, &view.known_state(server));
             }
         }
-        while let Some((&server, _)) = self.mistaken.first_key_value() {
-            self.end_false(now.ns(), ServerId(server));
+        while let Some((&server, _)) = self.false_failure_since_ns.first_key_value() {
+            self.end_false_failure(now.ns(), ServerId(server));
         }
         *self = Self {
             detection: std::mem::take(&mut self.detection),

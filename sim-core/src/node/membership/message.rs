@@ -1,87 +1,122 @@
-//! What load balancers tell each other about the members.
+//! The messages of the membership protocol.
 //!
-//! Claims about one member are totally ordered by (incarnation, state), and a member list holds the largest one. So lists
-//! that received the same claims are equal, in whatever order. Only the member itself raises its incarnation.
+//! Claims about one member are totally ordered by incarnation and then state, and a member list
+//! keeps the highest. Two lists that have received the same claims are therefore equal, regardless
+//! of the order of arrival. Only a member itself increases its incarnation.
 
-/// Payload of a message without its claims [bytes]: kind 1, sender 4, its incarnation 8, sequence 4,
-/// target 4, number of claims 2.
+/// The size of a message without its claims: kind (1), sender (4), sender's incarnation (8),
+/// sequence number (4), target (4) and number of claims (2).
 const MESSAGE_BYTES: u64 = 23;
-/// Node 4, incarnation 8, state 1, author 4 [bytes].
+/// The size of one claim: node (4), incarnation (8), state (1) and author (4).
 const CLAIM_BYTES: u64 = 17;
 
-/// In ascending order: of two claims with the same incarnation, the later state wins.
+/// The state of a member. Of two claims with the same incarnation, the one with the later variant
+/// wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
+    /// The member is running.
     #[default]
     Alive,
-    /// It did not answer a probe. It still counts as a member.
+    /// The member did not respond to a probe. It still counts as live.
     Suspect,
+    /// The member did not refute a suspicion in time.
     Dead,
-    /// It said that it leaves.
+    /// The member announced its departure.
     Left,
 }
 
 impl State {
+    /// Returns whether the member still counts as part of the cluster.
     pub const fn is_live(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
     }
 }
 
+/// An entry of a member list.
 #[derive(Clone, Copy, Debug)]
 pub struct Member {
+    /// The highest claim about the member so far.
     pub claim: Claim,
-    /// [quanta]
+    /// The quantum in which the claim was accepted.
     pub since: u64,
 }
 
+/// A statement about the state of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
+    /// The member that the claim is about.
     pub node: u32,
+    /// The incarnation of the member to which the claim applies.
     pub incarnation: u64,
+    /// The claimed state.
     pub state: State,
+    /// The node that made the claim.
     pub by: u32,
 }
 
 impl Claim {
+    /// Returns the precedence of the claim. A claim overrides those about the same member that have
+    /// a lower rank.
     pub const fn rank(&self) -> (u64, u8) {
         (self.incarnation, self.state as u8)
     }
 }
 
+/// The purpose of a membership message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Answered by an `Ack` with the same sequence number.
-    Ping { sequence: u32 },
-    /// Asks the receiver to ping `target`, and to answer for it.
-    PingFor { target: u32, sequence: u32 },
-    /// The sender, or the target of a `PingFor`, is alive.
-    Ack { sequence: u32 },
-    /// The target of a `PingFor` did not answer (Lifeguard).
-    Nack { sequence: u32 },
-    /// The whole member list; asks for that of the receiver.
+    /// Probes the receiver, which responds with an `Ack`.
+    Ping {
+        /// Identifies the probe.
+        sequence: u32,
+    },
+    /// Asks the receiver to ping `target` and to relay the result (`ping-req` in SWIM).
+    PingFor {
+        /// The member to probe.
+        target: u32,
+        /// Identifies the probe.
+        sequence: u32,
+    },
+    /// Confirms that the sender, or the target of a `PingFor`, is alive.
+    Ack {
+        /// The sequence number of the `Ping` or `PingFor`.
+        sequence: u32,
+    },
+    /// Reports that the target of a `PingFor` did not respond. Only Lifeguard sends it.
+    Nack {
+        /// The sequence number of the `PingFor`.
+        sequence: u32,
+    },
+    /// Carries the sender's full member list and requests that of the receiver.
     Join,
-    /// The whole member list.
+    /// Carries the sender's full member list, in response to a `Join`.
     State,
-    /// Claims only.
+    /// Carries recent claims and nothing else.
     Gossip,
 }
 
 impl Kind {
+    /// Returns whether messages of this kind carry the full member list.
     pub const fn has_whole_list(self) -> bool {
         matches!(self, Self::Join | Self::State)
     }
 }
 
+/// A message of the membership protocol. Each is also a claim that its sender is alive or has left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
+    /// The purpose of the message.
     pub kind: Kind,
-    /// Of the sender. Every message is also a claim that the sender is alive, or leaves.
+    /// The sender's incarnation.
     pub incarnation: u64,
+    /// Whether the sender is leaving the cluster.
     pub leaving: bool,
+    /// The full member list or some recent claims, depending on the kind.
     pub claims: Vec<Claim>,
 }
 
 impl Message {
+    /// Returns the size of the message on the wire, without packet headers.
     pub fn bytes(&self) -> u64 {
         MESSAGE_BYTES + CLAIM_BYTES * self.claims.len() as u64
     }

@@ -1,20 +1,25 @@
-//! Membership: how a load balancer finds the others, and how it learns that they are gone.
+//! The membership protocol, by which a node discovers the other nodes and detects their failure.
 //!
-//! SWIM (Das, Gupta, Motivala 2002) as memberlist runs it, with Lifeguard (Dadgar, Phillips, Currey 2017) as an
-//! option. No network and no clock: the owner calls [`Membership::handle`] for each message and then
-//! [`Membership::tick`]; both write to [`Output`].
+//! This is SWIM (Das, Gupta and Motivala 2002) as HashiCorp's memberlist implements it, optionally
+//! with Lifeguard (Dadgar, Phillips and Currey 2017). The module performs no I/O and has no clock.
+//! The caller invokes [`Membership::handle`] for each message and then [`Membership::tick`], and
+//! both write to an [`Output`]. All times are in quanta.
 //!
-//! * **Join.** A node that knows only its seeds sends `Join` to them. The response is the whole member list.
-//! * **Probe.** Each probe interval one member is pinged. Without an `Ack` within the probe timeout, three
-//!   others are asked to ping it. Without any by the end of the interval it is suspected.
-//! * **Suspicion.** It ends in a failure declaration, unless the suspected member refutes it.
-//! * **Dissemination.** Claims are sent with every message, and in gossip messages.
-//! * **Healing.** After a long partition both sides have declared each other dead, and plain SWIM never contacts
-//!   the dead again. So, as in Serf, each node sends `Join` to a dead member or a missing seed every reconnect
-//!   interval, and the dead receive gossip for a while.
+//! * **Join.** A node that knows only its seeds sends them a `Join`. They respond with their full
+//!   member lists.
+//! * **Probe.** In each probe interval, a node pings one member. If no `Ack` arrives within the
+//!   probe timeout, it asks three other members to ping the target. If there is still no `Ack` at
+//!   the end of the interval, it suspects the target.
+//! * **Suspicion.** A suspected member is declared dead unless it refutes the suspicion in time.
+//! * **Dissemination.** Claims are piggybacked on every message, and also sent in dedicated gossip
+//!   messages.
+//! * **Healing.** After a long partition, each side has declared the other dead, and plain SWIM
+//!   never contacts dead members again. As in Serf, each node therefore sends a `Join` to a dead
+//!   member or a missing seed in every reconnect interval. Dead members also keep receiving gossip
+//!   for a while.
 //!
-//! Every start of a node has a larger incarnation than all claims about its earlier lives (`generation << 32`, as
-//! in Cassandra), so a restarted node needs no refutation.
+//! A node starts with the incarnation `generation << 32`, as in Cassandra. This is higher than all
+//! claims from before its restart, so it does not have to refute them.
 
 pub mod message;
 mod probe;
@@ -31,47 +36,60 @@ use probe::Prober;
 use spread::Spread;
 use suspicion::Suspicion;
 
-/// Lifeguard's timers stretch to 8 times their length.
-const HEALTH_MAX: u32 = 7;
+/// The worst local health score in Lifeguard. At this score, the probe interval is eight times as
+/// long.
+const MAX_HEALTH_SCORE: u32 = 7;
 
+/// The effects of calls to a [`Membership`], which the caller must process and clear.
 #[derive(Clone, Debug, Default)]
 pub struct Output {
-    /// In the order of sending, with their receivers.
+    /// The messages to send, in order, each preceded by its receiver.
     pub messages: Vec<(u32, Message)>,
+    /// The changes of the member list.
     pub notices: Vec<Notice>,
 }
 
+/// A change of the member list. Each variant holds the ID of the affected node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notice {
+    /// The node was unknown, dead or had left, and is now live.
     Joined(u32),
-    /// Only if this node was the first accuser.
+    /// This node has started a suspicion of the node. Suspicions by others cause no event.
     Suspected(u32),
+    /// The node was live and is now dead.
     Died(u32),
 }
 
+/// The context of one call to a [`Membership`].
 pub struct Turn<'a> {
+    /// The parameters of the protocol.
     pub rules: &'a Rules,
+    /// The current time.
     pub quantum: u64,
+    /// The node's random stream.
     pub stream: &'a mut Stream,
+    /// Receives the messages and events that the call produces.
     pub out: &'a mut Output,
 }
 
+/// The member list of one node, and the state machine that maintains it.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
     me: u32,
-    /// The node has started, and neither crashed nor left since.
-    is_on: bool,
+    /// Whether the node has started and has neither crashed nor left since.
+    is_running: bool,
     incarnation: u64,
+    /// The member list by node ID. Unknown nodes are `None`.
     members: Vec<Option<Member>>,
-    /// Live members other than this node, sorted.
+    /// The live members other than this node, sorted.
     others: Vec<u32>,
-    /// Members that died or left, sorted.
+    /// The members that have died or left, sorted.
     gone: Vec<u32>,
     spread: Spread,
     suspicions: Vec<Suspicion>,
     prober: Prober,
-    /// Lifeguard's local health score, 0 (good) to [`HEALTH_MAX`].
-    health: u32,
+    /// Lifeguard's local health score, from 0 (healthy) to [`MAX_HEALTH_SCORE`].
+    health_score: u32,
     next_gossip: u64,
     next_sync: u64,
     next_reconnect: u64,
@@ -79,6 +97,7 @@ pub struct Membership {
 }
 
 impl Membership {
+    /// Creates the stopped protocol of node `me`, in a cluster of at most `nodes` nodes.
     pub fn new(me: u32, nodes: u32) -> Self {
         Self {
             me,
@@ -87,15 +106,16 @@ impl Membership {
         }
     }
 
-    /// Starts with an empty list. `generation`: number of earlier starts.
-    pub fn start(&mut self, generation: u32, turn: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *turn;
+    /// Starts the protocol with an empty list. `generation` is the number of the node's earlier
+    /// starts.
+    pub fn start(&mut self, generation: u32, cx: &mut Turn<'_>) {
+        let Turn { rules, quantum, .. } = *cx;
         self.stop();
-        self.is_on = true;
-        self.live_as(u64::from(generation) << 32, quantum);
-        // Random phases, so that nodes started together are not synchronised.
+        self.is_running = true;
+        self.set_incarnation(u64::from(generation) << 32, quantum);
+        // Random phases keep nodes that start together from acting in lockstep.
         let mut phase = |interval: u64| {
-            quantum + u64::from(below(turn.stream, interval.min(u64::from(u32::MAX)) as u32))
+            quantum + u64::from(below(cx.stream, interval.min(u64::from(u32::MAX)) as u32))
         };
         self.prober.next_probe = phase(rules.probe_interval);
         self.next_gossip = phase(rules.gossip_interval);
@@ -104,25 +124,29 @@ impl Membership {
         self.next_join = quantum;
     }
 
+    /// Stops the protocol and clears the list without notifying the other members.
     pub fn stop(&mut self) {
         let sequence = self.prober.sequence;
         *self = Self::new(self.me, self.members.len() as u32);
-        // An `Ack` for an earlier life must not fit a new probe.
+        // Sequence numbers continue, so that an `Ack` from before a restart cannot match a new
+        // probe.
         self.prober.sequence = sequence;
     }
 
-    pub fn leave(&mut self, turn: &mut Turn<'_>) {
-        if !self.is_on {
+    /// Announces to all live members that this node is leaving, and stops the protocol.
+    pub fn leave(&mut self, cx: &mut Turn<'_>) {
+        if !self.is_running {
             return;
         }
-        self.is_on = false;
+        self.is_running = false;
         for member in self.others.clone() {
-            self.send(member, Kind::Gossip, turn);
+            self.send(member, Kind::Gossip, cx);
         }
     }
 
-    pub fn handle(&mut self, from: u32, message: &Message, turn: &mut Turn<'_>) {
-        if !self.is_on || from == self.me {
+    /// Handles a message from the node `from`: merges its claims and replies if necessary.
+    pub fn handle(&mut self, from: u32, message: &Message, cx: &mut Turn<'_>) {
+        if !self.is_running || from == self.me {
             return;
         }
         let was_alone = self.others.is_empty();
@@ -132,71 +156,76 @@ impl Membership {
         } else {
             State::Alive
         };
-        self.learn(
+        self.merge_claim(
             Claim {
                 node: from,
                 incarnation: message.incarnation,
                 state,
                 by: from,
             },
-            turn,
+            cx,
         );
         let is_list = message.kind.has_whole_list();
         for &claim in &message.claims {
-            // A death in a whole list may have been refuted since: memberlist takes it as a suspicion.
-            let is_old = is_list && claim.state == State::Dead;
+            // A death in a full list may have been refuted since, so memberlist treats it as a
+            // suspicion.
+            let may_be_refuted = is_list && claim.state == State::Dead;
             let suspected = Claim {
                 state: State::Suspect,
                 by: from,
                 ..claim
             };
-            self.learn(if is_old { suspected } else { claim }, turn);
+            self.merge_claim(if may_be_refuted { suspected } else { claim }, cx);
         }
         match message.kind {
-            Kind::Ping { sequence } => self.send(from, Kind::Ack { sequence }, turn),
-            Kind::PingFor { target, sequence } => self.relay(from, target, sequence, turn),
-            Kind::Ack { sequence } => self.acknowledged(sequence, turn),
+            Kind::Ping { sequence } => self.send(from, Kind::Ack { sequence }, cx),
+            Kind::PingFor { target, sequence } => self.relay(from, target, sequence, cx),
+            Kind::Ack { sequence } => self.acknowledged(sequence, cx),
             Kind::Nack { sequence } => self.prober.nack(sequence),
-            Kind::Join => self.send(from, Kind::State, turn),
+            Kind::Join => self.send(from, Kind::State, cx),
             Kind::State | Kind::Gossip => {
-                // Either the sender was wrong about this node, or this node may be wrong about the sender.
+                // Reply if this node has just refuted a claim, or if the sender should refute its
+                // own death.
                 if self.incarnation > incarnation || self.state_of(from) == Some(State::Dead) {
-                    self.send(from, Kind::Gossip, turn);
+                    self.send(from, Kind::Gossip, cx);
                 }
             }
         }
         if was_alone && !self.others.is_empty() && !is_list {
-            // For example a restarted seed.
-            self.send(from, Kind::Join, turn);
+            // An isolated node, such as a restarted seed, asks its first contact for the full list.
+            self.send(from, Kind::Join, cx);
         }
     }
 
-    pub fn tick(&mut self, turn: &mut Turn<'_>) {
-        if !self.is_on {
+    /// Runs the timers that are due: probes, suspicion timeouts, gossip, joins and list exchanges.
+    pub fn tick(&mut self, cx: &mut Turn<'_>) {
+        if !self.is_running {
             return;
         }
-        self.probe(turn);
-        let quantum = turn.quantum;
-        let has_ended = |open: &&Suspicion| open.ends <= quantum;
+        self.probe(cx);
+        let quantum = cx.quantum;
+        let has_ended = |suspicion: &&Suspicion| suspicion.ends <= quantum;
         while let Some(node) = self
             .suspicions
             .iter()
             .filter(has_ended)
-            .map(|open| open.node)
+            .map(|suspicion| suspicion.node)
             .min()
         {
-            self.accept(self.claim(node, State::Dead), turn);
+            self.accept(self.claim(node, State::Dead), cx);
         }
-        self.gossip(turn);
-        self.join(turn);
-        self.exchange_lists(turn);
+        self.gossip(cx);
+        self.join(cx);
+        self.exchange_lists(cx);
     }
 
+    /// Returns the quantum in which [`Self::tick`] next has work to do, or `u64::MAX` if the
+    /// protocol is stopped.
     pub fn next_due(&self, rules: &Rules) -> u64 {
-        if !self.is_on {
+        if !self.is_running {
             return u64::MAX;
         }
-        // Probes and syncs may not be skipped while they have nothing to do: their intervals change.
+        // Probes and syncs must run even if they have nothing to do, because their intervals vary.
         let gossip = if self.spread.is_empty() {
             u64::MAX
         } else {
@@ -215,31 +244,34 @@ impl Membership {
         ends.chain(times).fold(u64::MAX, u64::min)
     }
 
-    fn learn(&mut self, claim: Claim, turn: &mut Turn<'_>) {
+    /// Merges a claim: accepts it if it is newer than the known one, or counts it as a confirmation
+    /// of an existing suspicion.
+    fn merge_claim(&mut self, claim: Claim, cx: &mut Turn<'_>) {
         if claim.node == self.me {
-            return self.refute(claim, turn);
+            return self.refute(claim, cx);
         }
         let known = self.members[claim.node as usize].map(|member| member.claim.rank());
         // An unknown node only matters if it is alive.
         if known.map_or(claim.state == State::Alive, |known| claim.rank() > known) {
-            return self.accept(claim, turn);
+            return self.accept(claim, cx);
         }
         let is_confirmed = |suspicion: &mut Suspicion| {
-            suspicion.node == claim.node && suspicion.confirm(claim.by, turn.rules)
+            suspicion.node == claim.node && suspicion.confirm(claim.by, cx.rules)
         };
         if known == Some(claim.rank()) && self.suspicions.iter_mut().any(is_confirmed) {
             self.spread.add(claim);
         }
     }
 
-    fn accept(&mut self, claim: Claim, turn: &mut Turn<'_>) {
+    /// Stores a claim that overrides the known one, and queues it for dissemination.
+    fn accept(&mut self, claim: Claim, cx: &mut Turn<'_>) {
         let Claim {
             node, state, by, ..
         } = claim;
         let was_live = self.takes_for_live(node);
         self.members[node as usize] = Some(Member {
             claim,
-            since: turn.quantum,
+            since: cx.quantum,
         });
         if state.is_live() != was_live {
             let (mut old, mut new) = (&mut self.gone, &mut self.others);
@@ -250,35 +282,35 @@ impl Membership {
             new.insert(new.partition_point(|&other| other < node), node);
         }
         if state.is_live() && !was_live {
-            self.prober.admit(node, turn.stream);
-            turn.out.notices.push(Notice::Joined(node));
+            self.prober.admit(node, cx.stream);
+            cx.out.notices.push(Notice::Joined(node));
         } else if was_live && state == State::Dead {
-            turn.out.notices.push(Notice::Died(node));
+            cx.out.notices.push(Notice::Died(node));
         }
         self.suspicions.retain(|suspicion| suspicion.node != node);
         if state == State::Suspect {
             let members = self.others.len() as u32 + 1;
             self.suspicions
-                .push(Suspicion::new(node, by, members, turn.quantum, turn.rules));
-            turn.out
+                .push(Suspicion::new(node, by, members, cx.quantum, cx.rules));
+            cx.out
                 .notices
                 .extend((by == self.me).then_some(Notice::Suspected(node)));
         }
         self.spread.add(claim);
     }
 
-    /// Refutes a claim about this node, if it is neither outdated nor true.
-    fn refute(&mut self, claim: Claim, turn: &mut Turn<'_>) {
+    /// Refutes a claim that this node is not alive, unless the claim is outdated.
+    fn refute(&mut self, claim: Claim, cx: &mut Turn<'_>) {
         if claim.rank() <= (self.incarnation, State::Alive as u8) {
             return;
         }
-        self.live_as(claim.incarnation + 1, turn.quantum);
+        self.set_incarnation(claim.incarnation + 1, cx.quantum);
         self.spread.add(self.claim(self.me, State::Alive));
-        // It was probably too slow to respond.
-        self.worsen(1, turn.rules);
+        // An accusation suggests that this node was too slow to respond.
+        self.raise_health_score(1, cx.rules);
     }
 
-    fn live_as(&mut self, incarnation: u64, quantum: u64) {
+    fn set_incarnation(&mut self, incarnation: u64, quantum: u64) {
         self.incarnation = incarnation;
         let claim = Claim {
             node: self.me,
@@ -292,6 +324,7 @@ impl Membership {
         });
     }
 
+    /// Returns a claim by this node about the latest known incarnation of `node`.
     fn claim(&self, node: u32, state: State) -> Claim {
         let incarnation = self.members[node as usize].map_or(0, |member| member.claim.incarnation);
         Claim {
@@ -302,63 +335,67 @@ impl Membership {
         }
     }
 
-    fn accuse(&mut self, node: u32, turn: &mut Turn<'_>) {
+    fn accuse(&mut self, node: u32, cx: &mut Turn<'_>) {
         if self.takes_for_live(node) {
-            self.learn(self.claim(node, State::Suspect), turn);
+            self.merge_claim(self.claim(node, State::Suspect), cx);
         }
     }
 
-    fn gossip(&mut self, turn: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *turn;
-        let due = catch_up(&mut self.next_gossip, quantum, rules.gossip_interval);
+    /// Sends the pending claims to a few random members, including recently dead ones, if a gossip
+    /// round is due.
+    fn gossip(&mut self, cx: &mut Turn<'_>) {
+        let Turn { rules, quantum, .. } = *cx;
+        let due = advance_timer(&mut self.next_gossip, quantum, rules.gossip_interval);
         if !due || self.spread.is_empty() {
             return;
         }
-        let died_lately = |&node: &u32| {
+        let died_recently = |&node: &u32| {
             self.members[node as usize].is_some_and(|member| {
                 member.claim.state == State::Dead && member.since + rules.sync_interval > quantum
             })
         };
-        let dead = self.gone.iter().copied().filter(died_lately);
+        let dead = self.gone.iter().copied().filter(died_recently);
         let receivers = self.others.iter().copied().chain(dead).collect();
-        for receiver in sample(receivers, GOSSIP_NODES, turn.stream) {
+        for receiver in sample(receivers, GOSSIP_NODES, cx.stream) {
             if !self.spread.is_empty() {
-                self.send(receiver, Kind::Gossip, turn);
+                self.send(receiver, Kind::Gossip, cx);
             }
         }
     }
 
-    fn join(&mut self, turn: &mut Turn<'_>) {
-        if self.next_join > turn.quantum {
+    /// Sends a `Join` to the seeds once per probe interval, until the node knows another member.
+    fn join(&mut self, cx: &mut Turn<'_>) {
+        if self.next_join > cx.quantum {
             return;
         }
         self.next_join = u64::MAX;
-        for seed in turn.rules.config.seeds.clone() {
+        for seed in cx.rules.config.seeds.clone() {
             if seed != self.me && self.others.is_empty() {
-                self.next_join = turn.quantum + turn.rules.probe_interval;
-                self.send(seed, Kind::Join, turn);
+                self.next_join = cx.quantum + cx.rules.probe_interval;
+                self.send(seed, Kind::Join, cx);
             }
         }
     }
 
-    /// With a random member, and with a random one that is missing.
-    fn exchange_lists(&mut self, turn: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *turn;
+    /// Exchanges full lists with a random live member and with a random missing one, if due.
+    fn exchange_lists(&mut self, cx: &mut Turn<'_>) {
+        let Turn { rules, quantum, .. } = *cx;
         let sync_interval = rules.sync_interval * rules.sync_scale(self.others.len() as u64 + 1);
-        if catch_up(&mut self.next_sync, quantum, sync_interval)
-            && let Some(to) = pick(&self.others, turn.stream)
+        if advance_timer(&mut self.next_sync, quantum, sync_interval)
+            && let Some(to) = pick(&self.others, cx.stream)
         {
-            self.send(to, Kind::Join, turn);
+            self.send(to, Kind::Join, cx);
         }
-        if catch_up(&mut self.next_reconnect, quantum, rules.sync_interval) {
+        if advance_timer(&mut self.next_reconnect, quantum, rules.sync_interval) {
             let missing: Vec<u32> = self.missing(rules).collect();
-            if let Some(to) = pick(&missing, turn.stream) {
-                self.send(to, Kind::Join, turn);
+            if let Some(to) = pick(&missing, cx.stream) {
+                self.send(to, Kind::Join, cx);
             }
         }
     }
 
-    /// Dead members, and seeds that are unknown to a node that is not alone.
+    /// Returns the dead members and, unless this node is isolated, the seeds that it has never
+    /// heard of.
     fn missing<'a>(&'a self, rules: &'a Rules) -> impl Iterator<Item = u32> + 'a {
         let is_dead = |&node: &u32| self.state_of(node) == Some(State::Dead);
         let is_unknown = |&seed: &u32| {
@@ -371,8 +408,9 @@ impl Membership {
             .chain(rules.config.seeds.clone().filter(is_unknown))
     }
 
-    /// A message carries the whole list, or as many claims as fit.
-    fn send(&mut self, to: u32, kind: Kind, turn: &mut Turn<'_>) {
+    /// Sends a message with the full list if its kind requires that, and otherwise with as many
+    /// pending claims as fit.
+    fn send(&mut self, to: u32, kind: Kind, cx: &mut Turn<'_>) {
         let mut claims = Vec::new();
         if kind.has_whole_list() {
             let members = (0..)
@@ -381,34 +419,37 @@ impl Membership {
             claims
                 .extend(members.filter_map(|(node, m)| Some(self.claim(node, (*m)?.claim.state))));
         } else {
-            // A member that is suspected or declared dead is told so first: it may refute.
+            // An accusation against the receiver comes first, so that the receiver can refute it.
             let state = self.state_of(to);
             let accused = state.filter(|state| matches!(state, State::Suspect | State::Dead));
             claims.extend(accused.map(|state| self.claim(to, state)));
-            let limit = turn.rules.retransmits(self.others.len() as u64 + 1);
+            let limit = cx.rules.retransmits(self.others.len() as u64 + 1);
             self.spread.take(CLAIMS_MAX, limit, &mut claims);
         }
-        // A node that is off only says that it leaves.
-        let leaving = !self.is_on;
+        // A stopped node sends messages only to announce its departure.
+        let leaving = !self.is_running;
         let message = Message {
             kind,
             incarnation: self.incarnation,
             leaving,
             claims,
         };
-        turn.out.messages.push((to, message));
+        cx.out.messages.push((to, message));
     }
 
-    fn worsen(&mut self, by: u32, rules: &Rules) {
+    /// Raises the local health score by `amount`, if Lifeguard is enabled.
+    fn raise_health_score(&mut self, amount: u32, rules: &Rules) {
         if rules.config.lifeguard {
-            self.health = (self.health + by).min(HEALTH_MAX);
+            self.health_score = (self.health_score + amount).min(MAX_HEALTH_SCORE);
         }
     }
 
+    /// Returns the live members other than this node, sorted.
     pub fn others(&self) -> &[u32] {
         &self.others
     }
 
+    /// Returns whether `node` is alive or suspected according to this list.
     pub fn takes_for_live(&self, node: u32) -> bool {
         self.state_of(node).is_some_and(State::is_live)
     }
@@ -418,8 +459,9 @@ impl Membership {
     }
 }
 
-/// Moves a time that repeats every `interval` to the first one after `quantum`; true if one is at `quantum`.
-fn catch_up(next: &mut u64, quantum: u64, interval: u64) -> bool {
+/// Advances the periodic timer `next` to its first expiry after `quantum`. Returns whether it
+/// expires exactly in `quantum`.
+fn advance_timer(next: &mut u64, quantum: u64, interval: u64) -> bool {
     if *next > quantum {
         return false;
     }
@@ -429,6 +471,7 @@ fn catch_up(next: &mut u64, quantum: u64, interval: u64) -> bool {
     due
 }
 
+/// Returns a random entry of `list`, or `None` if it is empty.
 fn pick(list: &[u32], stream: &mut Stream) -> Option<u32> {
     (!list.is_empty()).then(|| list[below(stream, list.len() as u32) as usize])
 }

@@ -1,57 +1,69 @@
-//! Probes: each interval one member is pinged, directly and then through others.
+//! Failure detection: in each interval, a node pings one member, first directly and then through
+//! other members.
 //!
-//! The next target comes from a ring that is shuffled after each round, so that every member is probed within two
-//! rounds; or it is random, as in the analysis of the paper.
+//! By default, targets come from a list that is shuffled after each pass, so every member is probed
+//! within two passes. Alternatively they are drawn at random, as in the analysis in the SWIM paper.
 //!
-//! With Lifeguard, an interval lasts `1 + health` times its length. The score improves by one with each answered probe. A
-//! failed one worsens it by the number of helpers that sent neither `Ack` nor `Nack`, or by one if there were none.
+//! With Lifeguard, the interval is multiplied by one plus the local health score. A successful
+//! probe lowers the score by one. A failed probe raises it by the number of helpers that sent
+//! neither an `Ack` nor a `Nack`, or by one if there were no helpers.
 
 use super::message::Kind;
-use super::{Membership, Turn, catch_up, pick};
+use super::{Membership, Turn, advance_timer, pick};
 use crate::base::rng::{Stream, below};
 use crate::config::ProbeOrder;
 use crate::config::membership_rules::HELPERS;
 use crate::node::sample;
 
+/// The probing state of one node.
 #[derive(Clone, Debug, Default)]
 pub struct Prober {
+    /// The targets of the current pass, in order.
     ring: Vec<u32>,
-    ring_at: usize,
+    /// The index of the next target in `ring`.
+    next_index: usize,
+    /// The sequence number of the latest ping.
     pub(super) sequence: u32,
+    /// The quantum in which the current probe interval ends and the next one starts.
     pub(super) next_probe: u64,
     probe: Option<Probe>,
     relays: Vec<Relay>,
 }
 
+/// A probe that has not been acknowledged yet.
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     target: u32,
     sequence: u32,
-    /// When helpers are asked; `u64::MAX` once they have been.
+    /// The quantum in which helpers are asked to ping the target, or `u64::MAX` once they have
+    /// been.
     ask_at: u64,
     helpers: u32,
     nacks: u32,
 }
 
-/// A ping on behalf of another member.
+/// A ping that this node has sent on behalf of another member.
 #[derive(Clone, Copy, Debug)]
 struct Relay {
-    asker: u32,
-    asker_sequence: u32,
+    requester: u32,
+    requester_sequence: u32,
     sequence: u32,
-    ends: u64,
+    /// The quantum in which the ping times out.
+    expires: u64,
 }
 
 impl Prober {
-    /// Puts a new member at a random place of the ring, so that the others do not all probe it at once.
+    /// Inserts a new member at a random position, so that the nodes do not all probe it at the same
+    /// time.
     pub fn admit(&mut self, node: u32, stream: &mut Stream) {
         if !self.ring.contains(&node) {
-            let place = below(stream, self.ring.len() as u32 + 1) as usize;
-            self.ring.insert(place, node);
-            self.ring_at += usize::from(place < self.ring_at);
+            let index = below(stream, self.ring.len() as u32 + 1) as usize;
+            self.ring.insert(index, node);
+            self.next_index += usize::from(index < self.next_index);
         }
     }
 
+    /// Counts a helper's `Nack` for the current probe.
     pub fn nack(&mut self, sequence: u32) {
         if let Some(probe) = self
             .probe
@@ -62,11 +74,12 @@ impl Prober {
         }
     }
 
+    /// Returns the quantum of the next probe timer.
     pub fn next_due(&self) -> u64 {
         let ask = self.probe.map_or(u64::MAX, |probe| probe.ask_at);
         self.relays
             .iter()
-            .map(|relay| relay.ends)
+            .map(|relay| relay.expires)
             .fold(ask.min(self.next_probe), u64::min)
     }
 
@@ -76,28 +89,29 @@ impl Prober {
     }
 
     fn take_relay(&mut self, is_wanted: impl FnMut(&Relay) -> bool) -> Option<Relay> {
-        let place = self.relays.iter().position(is_wanted)?;
-        Some(self.relays.remove(place))
+        let index = self.relays.iter().position(is_wanted)?;
+        Some(self.relays.remove(index))
     }
 }
 
 impl Membership {
-    pub(super) fn probe(&mut self, turn: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *turn;
-        while let Some(relay) = self.prober.take_relay(|relay| relay.ends <= quantum) {
+    /// Runs the probe timers that are due.
+    pub(super) fn probe(&mut self, cx: &mut Turn<'_>) {
+        let Turn { rules, quantum, .. } = *cx;
+        while let Some(relay) = self.prober.take_relay(|relay| relay.expires <= quantum) {
             if rules.config.lifeguard {
                 self.send(
-                    relay.asker,
+                    relay.requester,
                     Kind::Nack {
-                        sequence: relay.asker_sequence,
+                        sequence: relay.requester_sequence,
                     },
-                    turn,
+                    cx,
                 );
             }
         }
         if self.prober.next_probe > quantum {
             if let Some(probe) = self.prober.probe.filter(|probe| probe.ask_at <= quantum) {
-                self.ask_helpers(probe, turn);
+                self.ask_helpers(probe, cx);
             }
             return;
         }
@@ -108,7 +122,7 @@ impl Membership {
             ..
         }) = self.prober.probe.take()
         {
-            self.worsen(
+            self.raise_health_score(
                 if helpers > 0 {
                     helpers.saturating_sub(nacks)
                 } else {
@@ -116,13 +130,13 @@ impl Membership {
                 },
                 rules,
             );
-            self.accuse(target, turn);
+            self.accuse(target, cx);
         }
-        let interval = rules.probe_interval * u64::from(1 + self.health);
-        if !catch_up(&mut self.prober.next_probe, quantum, interval) {
+        let interval = rules.probe_interval * u64::from(1 + self.health_score);
+        if !advance_timer(&mut self.prober.next_probe, quantum, interval) {
             return;
         }
-        if let Some(target) = self.next_target(turn) {
+        if let Some(target) = self.next_target(cx) {
             let sequence = self.prober.next_sequence();
             let ask_at = quantum + rules.probe_timeout;
             self.prober.probe = Some(Probe {
@@ -132,32 +146,32 @@ impl Membership {
                 helpers: 0,
                 nacks: 0,
             });
-            self.send(target, Kind::Ping { sequence }, turn);
+            self.send(target, Kind::Ping { sequence }, cx);
         }
     }
 
-    fn next_target(&mut self, turn: &mut Turn<'_>) -> Option<u32> {
+    fn next_target(&mut self, cx: &mut Turn<'_>) -> Option<u32> {
         if self.others.is_empty() {
             return None;
         }
-        if turn.rules.config.probe_order == ProbeOrder::Random {
-            return pick(&self.others, turn.stream);
+        if cx.rules.config.probe_order == ProbeOrder::Random {
+            return pick(&self.others, cx.stream);
         }
-        // The rest of this round may hold only members that are gone. The next round holds all live ones.
+        // The rest of this pass may have no live member, but the next pass has all of them.
         for _ in 0..2 {
-            while let Some(&node) = self.prober.ring.get(self.prober.ring_at) {
-                self.prober.ring_at += 1;
+            while let Some(&node) = self.prober.ring.get(self.prober.next_index) {
+                self.prober.next_index += 1;
                 if self.takes_for_live(node) {
                     return Some(node);
                 }
             }
-            self.prober.ring = sample(self.others.clone(), self.others.len(), turn.stream);
-            self.prober.ring_at = 0;
+            self.prober.ring = sample(self.others.clone(), self.others.len(), cx.stream);
+            self.prober.next_index = 0;
         }
         None
     }
 
-    fn ask_helpers(&mut self, probe: Probe, turn: &mut Turn<'_>) {
+    fn ask_helpers(&mut self, probe: Probe, cx: &mut Turn<'_>) {
         let Probe {
             target, sequence, ..
         } = probe;
@@ -167,10 +181,10 @@ impl Membership {
             .copied()
             .filter(|&node| node != target)
             .collect();
-        let chosen = sample(others, HELPERS, turn.stream);
+        let chosen = sample(others, HELPERS, cx.stream);
         let helpers = chosen.len() as u32;
         for helper in chosen {
-            self.send(helper, Kind::PingFor { target, sequence }, turn);
+            self.send(helper, Kind::PingFor { target, sequence }, cx);
         }
         self.prober.probe = Some(Probe {
             ask_at: u64::MAX,
@@ -179,33 +193,35 @@ impl Membership {
         });
     }
 
-    pub(super) fn relay(&mut self, asker: u32, target: u32, sequence: u32, turn: &mut Turn<'_>) {
-        let own = self.prober.next_sequence();
-        let ends = turn.quantum + turn.rules.probe_timeout;
+    /// Pings `target` on behalf of `requester`.
+    pub(super) fn relay(&mut self, requester: u32, target: u32, sequence: u32, cx: &mut Turn<'_>) {
+        let relay_sequence = self.prober.next_sequence();
+        let expires = cx.quantum + cx.rules.probe_timeout;
         self.prober.relays.push(Relay {
-            asker,
-            asker_sequence: sequence,
-            sequence: own,
-            ends,
+            requester,
+            requester_sequence: sequence,
+            sequence: relay_sequence,
+            expires,
         });
-        self.send(target, Kind::Ping { sequence: own }, turn);
+        self.send(target, Kind::Ping { sequence: relay_sequence }, cx);
     }
 
-    pub(super) fn acknowledged(&mut self, sequence: u32, turn: &mut Turn<'_>) {
+    /// Completes the probe that an `Ack` belongs to, or forwards the `Ack` of a relayed ping.
+    pub(super) fn acknowledged(&mut self, sequence: u32, cx: &mut Turn<'_>) {
         if self
             .prober
             .probe
             .is_some_and(|probe| probe.sequence == sequence)
         {
             self.prober.probe = None;
-            self.health = self.health.saturating_sub(1);
+            self.health_score = self.health_score.saturating_sub(1);
         } else if let Some(relay) = self.prober.take_relay(|relay| relay.sequence == sequence) {
             self.send(
-                relay.asker,
+                relay.requester,
                 Kind::Ack {
-                    sequence: relay.asker_sequence,
+                    sequence: relay.requester_sequence,
                 },
-                turn,
+                cx,
             );
         }
     }

@@ -1,47 +1,51 @@
-//! Claims that a node still has to pass on: those sent least often first, then the newest.
+//! The queue of claims that a node still has to disseminate.
 
 use std::cmp::Reverse;
 
 use super::message::Claim;
 
+/// Pending claims. Those with the fewest transmissions are sent first, and the newest among those.
 #[derive(Clone, Debug, Default)]
 pub struct Spread {
     pending: Vec<Pending>,
+    /// The sequence number of the next claim that is added.
     number: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     claim: Claim,
-    sent: u32,
+    transmissions: u32,
     number: u64,
 }
 
 impl Spread {
+    /// Returns whether no claim is waiting to be sent.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Replaces an older claim about the same node.
+    /// Queues a claim, replacing any earlier claim about the same node.
     pub fn add(&mut self, claim: Claim) {
         self.pending
             .retain(|pending| pending.claim.node != claim.node);
         self.pending.push(Pending {
             claim,
-            sent: 0,
+            transmissions: 0,
             number: self.number,
         });
         self.number += 1;
     }
 
-    /// Appends the next `most` claims to `out`; drops those sent `limit` times.
-    pub fn take(&mut self, most: usize, limit: u32, out: &mut Vec<Claim>) {
+    /// Appends up to `max_claims` claims to `out`. Removes the claims that have been sent
+    /// `max_transmissions` times.
+    pub fn take(&mut self, max_claims: usize, max_transmissions: u32, out: &mut Vec<Claim>) {
         self.pending
-            .sort_by_key(|pending| (pending.sent, Reverse(pending.number)));
-        for pending in self.pending.iter_mut().take(most) {
+            .sort_by_key(|pending| (pending.transmissions, Reverse(pending.number)));
+        for pending in self.pending.iter_mut().take(max_claims) {
             out.push(pending.claim);
-            pending.sent += 1;
+            pending.transmissions += 1;
         }
-        self.pending.retain(|pending| pending.sent < limit);
+        self.pending.retain(|pending| pending.transmissions < max_transmissions);
     }
 }

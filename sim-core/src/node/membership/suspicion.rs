@@ -1,22 +1,28 @@
-//! A suspicion: when it ends, the suspected member is declared dead.
+//! The timer between suspecting a member and declaring it dead.
 //!
-//! An accuser whom no other member confirms is probably at fault itself. So a suspicion lasts long at first, and each
-//! further accuser shortens it: Lifeguard's dynamic timeout, by the rule of memberlist ([`Rules::suspicion`]).
+//! If no other member confirms a suspicion, the accuser itself is probably at fault. The timeout
+//! therefore starts long, and each additional accuser shortens it. This is Lifeguard's dynamic
+//! timeout, with the formula from memberlist ([`Rules::suspicion`]).
 
 use crate::config::membership_rules::Rules;
 
+/// An open suspicion of one member.
 #[derive(Clone, Debug)]
 pub struct Suspicion {
+    /// The suspected member.
     pub node: u32,
-    /// [quanta]
+    /// The quantum in which the member is declared dead.
     pub ends: u64,
+    /// The quantum in which the suspicion started.
     opened: u64,
-    /// Size of the cluster when it was opened.
+    /// The size of the cluster when the suspicion started.
     members: u32,
     accusers: Vec<u32>,
 }
 
 impl Suspicion {
+    /// Starts a suspicion of `node` in `quantum`, in a cluster of `members` nodes. `by` is the
+    /// first accuser.
     pub fn new(node: u32, by: u32, members: u32, quantum: u64, rules: &Rules) -> Self {
         let ends = quantum + rules.suspicion(members, 0);
         Self {
@@ -28,14 +34,15 @@ impl Suspicion {
         }
     }
 
-    /// Adds an accuser; false if that changes nothing.
+    /// Adds the accuser `by` and shortens the timeout. Returns `false` if that accuser is already
+    /// known or the timeout is at its minimum.
     pub fn confirm(&mut self, by: u32, rules: &Rules) -> bool {
         let accusers = self.accusers.len() as u32;
-        let is_news = accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);
-        if is_news {
+        let is_counted = accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);
+        if is_counted {
             self.accusers.push(by);
             self.ends = self.opened + rules.suspicion(self.members, accusers);
         }
-        is_news
+        is_counted
     }
 }

@@ -1,4 +1,4 @@
-//! Clusters of member lists on a network in memory.
+//! Tests of the membership protocol on an in-memory network.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::base::time::MILLISECOND;
 use crate::base::time_grid::Ticks;
 use crate::config::MembershipConfig;
 
-/// Quanta of 10 ms: a probe interval of one second is 100 of them.
+/// Returns the default rules with quanta of 10 ms, so a probe interval of 1 s is 100 quanta.
 fn rules(nodes: u32, lifeguard: bool) -> Rules {
     let config = MembershipConfig {
         lifeguard,
@@ -17,20 +17,20 @@ fn rules(nodes: u32, lifeguard: bool) -> Rules {
     Rules::new(&config, &Ticks::new(10 * MILLISECOND, 10 * MILLISECOND))
 }
 
-struct Cluster {
+struct TestCluster {
     rules: Rules,
     nodes: Vec<Membership>,
     streams: Vec<Stream>,
-    /// By quantum of arrival: receiver, sender, message.
-    mail: BTreeMap<u64, Vec<(u32, u32, Message)>>,
+    /// The messages in transit by quantum of arrival, each preceded by its receiver and its sender.
+    in_transit: BTreeMap<u64, Vec<(u32, u32, Message)>>,
     quantum: u64,
-    /// From a sender to a receiver [quanta]; `None`: lost.
+    /// Returns the delay in quanta from a sender to a receiver, or `None` if the message is lost.
     delay: fn(u32, u32) -> Option<u64>,
     notices: Vec<Notice>,
 }
 
-impl Cluster {
-    /// All nodes know each other from the start.
+impl TestCluster {
+    /// Creates a cluster in which all nodes already know each other.
     fn new(nodes: u32, seed: u64, lifeguard: bool) -> Self {
         let mut cluster = Self {
             rules: rules(nodes, lifeguard),
@@ -38,13 +38,13 @@ impl Cluster {
             streams: (0..nodes)
                 .map(|me| stream(seed, 0, Purpose::Policy, me))
                 .collect(),
-            mail: BTreeMap::new(),
+            in_transit: BTreeMap::new(),
             quantum: 0,
             delay: |_, _| Some(1),
             notices: Vec::new(),
         };
         for me in 0..nodes {
-            cluster.call(me, |node, turn| node.start(0, turn));
+            cluster.call(me, |node, cx| node.start(0, cx));
             let node = &mut cluster.nodes[me as usize];
             let member = |node| {
                 Some(Member {
@@ -65,16 +65,16 @@ impl Cluster {
     fn call(&mut self, me: u32, act: impl FnOnce(&mut Membership, &mut Turn<'_>)) {
         let Self { rules, quantum, .. } = self;
         let (mut out, stream) = (Output::default(), &mut self.streams[me as usize]);
-        let mut turn = Turn {
+        let mut cx = Turn {
             rules,
             quantum: *quantum,
             stream,
             out: &mut out,
         };
-        act(&mut self.nodes[me as usize], &mut turn);
+        act(&mut self.nodes[me as usize], &mut cx);
         for (to, message) in out.messages {
             if let Some(delay) = (self.delay)(me, to) {
-                self.mail
+                self.in_transit
                     .entry(*quantum + delay)
                     .or_default()
                     .push((to, me, message));
@@ -83,11 +83,11 @@ impl Cluster {
         self.notices.extend(out.notices);
     }
 
-    /// Runs to `quantum`, which is not run itself.
+    /// Runs up to, but not including, `quantum`.
     fn run_to(&mut self, quantum: u64) {
         while self.quantum < quantum {
-            for (to, from, message) in self.mail.remove(&self.quantum).unwrap_or_default() {
-                self.call(to, |node, turn| node.handle(from, &message, turn));
+            for (to, from, message) in self.in_transit.remove(&self.quantum).unwrap_or_default() {
+                self.call(to, |node, cx| node.handle(from, &message, cx));
             }
             for me in 0..self.nodes.len() as u32 {
                 self.call(me, Membership::tick);
@@ -96,14 +96,14 @@ impl Cluster {
         }
     }
 
-    /// Whether all running nodes take exactly the nodes in `live` for live.
+    /// Returns whether every running node considers exactly the nodes in `live` alive.
     fn agree_on(&self, live: &[u32]) -> bool {
-        self.nodes.iter().filter(|node| node.is_on).all(|node| {
+        self.nodes.iter().filter(|node| node.is_running).all(|node| {
             (0..self.nodes.len() as u32).all(|n| node.takes_for_live(n) == live.contains(&n))
         })
     }
 
-    /// Runs until they do; returns for how many quanta.
+    /// Runs until all nodes agree on `live`, and returns the number of quanta that this took.
     fn run_until_agreed(&mut self, live: &[u32]) -> u64 {
         let start = self.quantum;
         while !self.agree_on(live) {
@@ -115,32 +115,32 @@ impl Cluster {
 }
 
 #[test]
-fn suspicions_last_as_long_as_those_of_memberlist() {
+fn suspicion_timeouts_match_memberlist() {
     for (members, min_s, max_s) in [(5, 4, 24), (10, 4, 24), (100, 8, 48), (1_000, 12, 72)] {
         let rules = rules(members, true);
-        // One of two confirmations: ln 2 / ln 3 of the way.
-        let one_s = max_s as f64 - (max_s - min_s) as f64 * 0.630_929_753_571_457_4;
+        // One of two confirmations moves the timeout ln 2 / ln 3 of the way to its minimum.
+        let confirmed_once_s = max_s as f64 - (max_s - min_s) as f64 * 0.630_929_753_571_457_4;
         let expected = [
             max_s * 100,
-            (one_s * 100.0).ceil() as u64,
+            (confirmed_once_s * 100.0).ceil() as u64,
             min_s * 100,
             min_s * 100,
         ];
-        let found = [0, 1, 2, 5].map(|confirmed| rules.suspicion(members, confirmed));
-        assert_eq!(found, expected, "{members}");
+        let actual = [0, 1, 2, 5].map(|confirmed| rules.suspicion(members, confirmed));
+        assert_eq!(actual, expected, "{members}");
     }
-    // Of three members, none can confirm.
+    // A cluster of three is too small for confirmations, so the timeout is at its minimum.
     let rules = rules(3, true);
     assert_eq!(rules.suspicion(3, 0), 400);
     assert_eq!([9, 10, 100].map(|n| rules.retransmits(n)), [4, 8, 12]);
     assert_eq!([32, 33, 64, 65].map(|n| rules.sync_scale(n)), [1, 2, 2, 3]);
 }
 
-/// The partition is so long that nodes no longer send gossip to the dead.
+/// The partition lasts so long that the nodes have stopped gossiping to dead members.
 #[test]
 fn two_halves_converge_after_the_partition_heals() {
     for seed in 0..10 {
-        let mut cluster = Cluster::new(10, seed, true);
+        let mut cluster = TestCluster::new(10, seed, true);
         cluster.run_to(300);
         cluster.delay = |from, to| ((from < 5) == (to < 5)).then_some(1);
         cluster.run_to(12_300);
@@ -151,20 +151,21 @@ fn two_halves_converge_after_the_partition_heals() {
         cluster.delay = |_, _| Some(1);
         let all: Vec<u32> = (0..10).collect();
         let quanta = cluster.run_until_agreed(&all);
-        // One reconnect interval, and gossip.
+        // Allow one reconnect interval, plus time for gossip.
         assert!(quanta <= 3_000 + 200, "seed {seed}: {quanta} quanta");
-        // No list still holds a suspicion that nobody can refute.
+        // The agreement must last, so no list may hold a suspicion that is never refuted.
         cluster.run_to(cluster.quantum + 6_000);
         assert!(cluster.agree_on(&all), "seed {seed}");
     }
 }
 
-/// Messages reach node 3 after more than a probe interval. (The paper: by a factor of 50 and more under load.)
+/// Messages to node 3 take longer than a probe interval. The Lifeguard paper reports over 50 times
+/// fewer false accusations under load.
 #[test]
-fn a_slow_node_accuses_fewer_with_lifeguard() {
+fn lifeguard_reduces_false_accusations_by_a_slow_node() {
     let [without, with] = [false, true].map(|lifeguard| {
         let accused = (0..5).map(|seed| {
-            let mut cluster = Cluster::new(16, seed, lifeguard);
+            let mut cluster = TestCluster::new(16, seed, lifeguard);
             cluster.delay = |_, to| Some(if to == 3 { 130 } else { 1 });
             cluster.run_to(30_000);
             let is_false = |notice: &&Notice| match notice {
@@ -182,10 +183,10 @@ fn a_slow_node_accuses_fewer_with_lifeguard() {
 }
 
 #[test]
-fn lists_hold_the_largest_claim_in_whatever_order() {
+fn lists_keep_the_highest_claim_regardless_of_order() {
     for seed in 0..200 {
         let mut rng = stream(seed, 0, Purpose::Policy, 0);
-        let mut cluster = Cluster::new(4, 0, true);
+        let mut cluster = TestCluster::new(4, 0, true);
         let mut largest = [(0, 0); 4];
         for _ in 0..12 {
             let states = [State::Alive, State::Suspect, State::Dead, State::Left];
@@ -195,7 +196,7 @@ fn lists_hold_the_largest_claim_in_whatever_order() {
                 state: states[rng.random_range(0..4)],
                 by: rng.random_range(1..4),
             };
-            cluster.call(0, |node, turn| node.learn(claim, turn));
+            cluster.call(0, |node, cx| node.merge_claim(claim, cx));
             let largest = &mut largest[claim.node as usize];
             *largest = claim.rank().max(*largest);
             let held = cluster.nodes[0].members[claim.node as usize].unwrap();

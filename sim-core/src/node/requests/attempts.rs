@@ -1,115 +1,140 @@
-//! The attempts of each request, kept until it ends. Several may be on their way at the same time.
+//! The table of open requests and their attempts. With hedging, a request can have several attempts
+//! in flight.
 
 use super::waiting::ClientRequest;
 use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
 use crate::model::failure::FailureKind;
 
+/// One try of a request at one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    /// Counts the attempts of the node.
+    /// The sequence number among the attempts of the node.
     pub number: u32,
+    /// The server that the attempt was sent to.
     pub server: ServerId,
+    /// When the attempt was sent.
     pub sent_ns: Nanos,
+    /// Whether the attempt is a hedge, as opposed to a first attempt or a retry.
     pub is_hedge: bool,
 }
 
+/// An attempt, and whether the node is still waiting for its response.
+#[derive(Clone, Copy, Debug)]
+struct TrackedAttempt {
+    attempt: Attempt,
+    is_awaited: bool,
+}
+
+/// A request and all its attempts so far.
 #[derive(Clone, Debug)]
 pub struct RequestHistory {
+    /// The request as it arrived.
     pub request: ClientRequest,
-    /// Number of its first attempt.
+    /// The number of the first attempt. It distinguishes the request from others that use the same
+    /// slot before or after it.
     pub name: u32,
+    /// Whether the request is still open. Otherwise the slot is free.
     pub is_open: bool,
+    /// The number of retries so far.
     pub retries: u32,
+    /// The number of hedges so far.
     pub hedges: u32,
-    /// How and where the last attempt failed, once one has.
+    /// The reason for the latest failed attempt. It is meaningless until an attempt has failed.
     pub last: FailureKind,
+    /// The server of the latest failed attempt. It is meaningless until an attempt has failed.
     pub last_server: ServerId,
-    /// Attempts so far.
+    /// The number of attempts so far.
     pub count: u32,
-    /// Each with whether it is on its way. Most requests have one attempt: it is not behind a pointer.
-    newest: (Attempt, bool),
-    /// Oldest first.
-    earlier: Vec<(Attempt, bool)>,
+    /// The newest attempt. It is stored inline because most requests have only one.
+    newest: TrackedAttempt,
+    /// All other attempts, oldest first.
+    earlier: Vec<TrackedAttempt>,
 }
 
 impl RequestHistory {
-    /// Newest first.
+    /// Returns all attempts, newest first.
     #[inline]
-    fn attempts(&self) -> impl Iterator<Item = &(Attempt, bool)> {
+    fn attempts(&self) -> impl Iterator<Item = &TrackedAttempt> {
         std::iter::once(&self.newest).chain(self.earlier.iter().rev())
     }
 
+    /// Returns the newest attempt in flight that satisfies `predicate`.
     #[inline]
-    fn awaited(&self, is_meant: impl Fn(&Attempt) -> bool) -> Option<Attempt> {
-        let is_found = |(attempt, is_awaited): &&(Attempt, bool)| *is_awaited && is_meant(attempt);
-        let found = Some(&self.newest).filter(is_found);
-        found
-            .or_else(|| self.earlier.iter().rfind(is_found))
-            .map(|(attempt, _)| *attempt)
+    fn awaited(&self, predicate: impl Fn(&Attempt) -> bool) -> Option<Attempt> {
+        let is_match = |tracked: &&TrackedAttempt| tracked.is_awaited && predicate(&tracked.attempt);
+        Some(&self.newest)
+            .filter(is_match)
+            .or_else(|| self.earlier.iter().rfind(is_match))
+            .map(|tracked| tracked.attempt)
     }
 }
 
+/// The open requests of one node, in a slab. The index of a request is called its *slot*.
 #[derive(Clone, Debug, Default)]
 pub struct Attempts {
-    /// By slot of the request. A slot keeps its memory, so that later requests allocate none.
+    /// The requests by slot. A free slot keeps its allocation for the next request.
     pub all: Vec<RequestHistory>,
-    /// The slot freed last is used first, because it is in the cache.
+    /// The free slots. The most recently freed one is reused first, because it is still in the CPU
+    /// cache.
     free: Vec<u32>,
 }
 
 impl Attempts {
-    /// Begins the history of a request; returns its slot.
+    /// Adds a request whose first attempt will have the number `id`, and returns its slot.
     #[inline]
-    pub fn open(&mut self, name: u32, request: &ClientRequest) -> u32 {
+    pub fn open(&mut self, id: u32, request: &ClientRequest) -> u32 {
         let slot = self.free.pop().unwrap_or(self.all.len() as u32);
         if slot as usize == self.all.len() {
             self.all.push(RequestHistory {
                 request: *request,
-                name,
+                name: id,
                 is_open: true,
                 retries: 0,
                 hedges: 0,
                 last: FailureKind::TimedOut,
                 last_server: ServerId(0),
                 count: 0,
-                newest: (
-                    Attempt {
+                newest: TrackedAttempt {
+                    attempt: Attempt {
                         number: 0,
                         server: ServerId(0),
                         sent_ns: 0,
                         is_hedge: false,
                     },
-                    false,
-                ),
+                    is_awaited: false,
+                },
                 earlier: Vec::new(),
             });
         }
-        // The rest is written before it is read.
+        // The other fields of a reused slot are overwritten before they are read.
         let history = self.history_mut(slot);
-        (history.request, history.name, history.is_open) = (*request, name, true);
+        (history.request, history.name, history.is_open) = (*request, id, true);
         (history.retries, history.hedges, history.count) = (0, 0, 0);
         slot
     }
 
-    /// The request has ended.
+    /// Frees the slot of a request that has ended, and returns what remains of its history.
     #[inline]
     pub fn close(&mut self, slot: u32) -> &RequestHistory {
         self.free.push(slot);
         let history = self.history_mut(slot);
         history.earlier.clear();
-        (history.is_open, history.newest.1) = (false, false);
+        (history.is_open, history.newest.is_awaited) = (false, false);
         history
     }
 
+    /// Returns the history of the request in `slot`.
     pub fn history(&self, slot: u32) -> &RequestHistory {
         &self.all[slot as usize]
     }
 
+    /// Returns the history of the request in `slot` for modification.
     pub fn history_mut(&mut self, slot: u32) -> &mut RequestHistory {
         &mut self.all[slot as usize]
     }
 
+    /// Adds an attempt that has just been sent to the request in `slot`.
     #[inline]
     pub fn add(&mut self, slot: u32, attempt: Attempt) {
         let history = self.history_mut(slot);
@@ -117,52 +142,55 @@ impl Attempts {
             history.earlier.push(history.newest);
         }
         history.count += 1;
-        history.newest = (attempt, true);
+        history.newest = TrackedAttempt { attempt, is_awaited: true };
     }
 
+    /// Returns the attempt `number` of the request in `slot`, if it is still in flight.
     #[inline]
     pub fn awaited(&self, slot: u32, number: u32) -> Option<Attempt> {
         self.history(slot)
             .awaited(|attempt| attempt.number == number)
     }
 
+    /// Returns the newest attempt in flight of the request in `slot`.
     #[inline]
     pub fn newest_awaited(&self, slot: u32) -> Option<Attempt> {
         self.history(slot).awaited(|_| true)
     }
 
-    /// Hedge timers of older attempts are void.
+    /// Returns whether `number` is the newest attempt of the request in `slot`.
     pub fn is_newest(&self, slot: u32, number: u32) -> bool {
-        self.history(slot).newest.0.number == number
+        self.history(slot).newest.attempt.number == number
     }
 
+    /// Returns whether the request in `slot` has an attempt in flight.
     pub fn is_awaiting(&self, slot: u32) -> bool {
         self.newest_awaited(slot).is_some()
     }
 
-    /// When the first attempt was sent [ns].
+    /// Returns when the first attempt of the request in `slot` was sent.
     pub fn first_sent_ns(&self, slot: u32) -> Nanos {
         let RequestHistory {
             newest, earlier, ..
         } = self.history(slot);
-        earlier.first().unwrap_or(newest).0.sent_ns
+        earlier.first().unwrap_or(newest).attempt.sent_ns
     }
 
-    /// The servers of all attempts, newest first. A server may occur twice.
+    /// Returns the servers of all attempts of the request in `slot`, newest first. A server can
+    /// appear more than once.
     pub fn tried(&self, slot: u32) -> impl Iterator<Item = ServerId> {
         self.history(slot)
             .attempts()
-            .map(|(attempt, _)| attempt.server)
+            .map(|tracked| tracked.attempt.server)
     }
 
-    /// An attempt has ended or timed out.
+    /// Marks the attempt `number` of the request in `slot` as no longer in flight.
     #[inline]
     pub fn end(&mut self, slot: u32, number: u32) {
         let RequestHistory {
             newest, earlier, ..
         } = self.history_mut(slot);
-        let end =
-            |(attempt, is_awaited): &mut (Attempt, bool)| *is_awaited &= attempt.number != number;
+        let end = |tracked: &mut TrackedAttempt| tracked.is_awaited &= tracked.attempt.number != number;
         end(newest);
         earlier.iter_mut().for_each(end);
     }

@@ -1,17 +1,18 @@
-//! Growing waits between attempts ([`Backoff`]).
+//! Exponential backoff with jitter, for retries and reconnects.
 
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Nanos;
 use crate::base::ziggurat::unit;
 use crate::config::Backoff;
 
-/// Waits do not grow after so many.
-const STEPS_MAX: u32 = 1_000;
+/// The delay stops growing after this many steps, which bounds the cost of computing it.
+const MAX_GROWTH_STEPS: u32 = 1_000;
 
 impl Backoff {
-    /// Wait before attempt `k`, from 0 [ns].
-    pub fn wait_ns(&self, k: u32, stream: &mut Stream) -> Nanos {
-        let longest_ns = self.longest_ns(k);
+    /// Returns the delay before the retry with the index `retry`, counted from 0, with random
+    /// jitter.
+    pub fn wait_ns(&self, retry: u32, stream: &mut Stream) -> Nanos {
+        let longest_ns = self.longest_ns(retry);
         if self.jitter == 0.0 {
             return longest_ns;
         }
@@ -19,7 +20,8 @@ impl Backoff {
         (shortened.round() as Nanos).clamp(1, longest_ns)
     }
 
-    fn longest_ns(&self, k: u32) -> Nanos {
+    /// Returns the delay before jitter, which can only shorten it.
+    fn longest_ns(&self, retry: u32) -> Nanos {
         let Self {
             base_ns,
             max_ns,
@@ -27,7 +29,7 @@ impl Backoff {
             ..
         } = *self;
         let grow = |wait: f64, _| (wait * growth).min(max_ns as f64);
-        ((0..k.min(STEPS_MAX)).fold(base_ns as f64, grow) as Nanos).min(max_ns)
+        ((0..retry.min(MAX_GROWTH_STEPS)).fold(base_ns as f64, grow) as Nanos).min(max_ns)
     }
 }
 
@@ -35,9 +37,10 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    /// Envoy: 25, 50, 100, 200, 250 ms. gRPC's reconnects: 1 s times 1.6^k to 120 s.
+    /// The cases follow Envoy's retries (25, 50, 100, 200, 250 ms), a constant delay, and gRPC's
+    /// reconnects (1 s, growing by a factor of 1.6 up to 120 s).
     #[test]
-    fn waits_grow_as_in_real_systems() {
+    fn delays_grow_exponentially_up_to_the_maximum() {
         for (growth, max_ns, expected) in [
             (2.0, 100, [10, 20, 40, 80, 100, 100]),
             (1.0, 100, [10; 6]),
@@ -49,8 +52,8 @@ mod tests {
                 growth,
                 jitter: 0.0,
             };
-            let found: Vec<Nanos> = (0..6).map(|k| backoff.longest_ns(k)).collect();
-            assert_eq!(found, expected, "{backoff:?}");
+            let actual: Vec<Nanos> = (0..6).map(|retry| backoff.longest_ns(retry)).collect();
+            assert_eq!(actual, expected, "{backoff:?}");
         }
     }
 }

@@ -1,45 +1,53 @@
-//! Budget of retries, or of hedges: a share of the requests.
+//! A token bucket that limits retries or hedges to a fraction of the requests.
 //!
-//! Each request adds its share of an attempt to the savings, which start with `START_ATTEMPTS`. So `n` requests pay at most
-//! `10 + share n` attempts.
+//! Each request deposits a fraction `ratio` of an attempt, and each retry or hedge withdraws a
+//! whole one. The balance starts at 10 attempts, so `n` requests allow at most `10 + ratio * n`
+//! extra attempts.
 
+/// The cost of one attempt. Balances are in millionths of an attempt.
 const ATTEMPT_PPM: u64 = 1_000_000;
-const START_ATTEMPTS: u64 = 10;
-const SAVED_ATTEMPTS_MAX: u64 = 100;
+/// The balance of a new budget, in attempts.
+const INITIAL_BALANCE: u64 = 10;
+/// The maximum balance, in attempts.
+const MAX_BALANCE: u64 = 100;
 
+/// The retry budget or the hedge budget of one node.
 #[derive(Clone, Debug)]
 pub struct Budget {
-    /// Of an attempt, for each request; `None`: no limit.
+    /// The deposit per request, in millionths of an attempt. `None` means that there is no limit.
     share_ppm: Option<u32>,
-    saved_ppm: u64,
+    balance_ppm: u64,
 }
 
 impl Budget {
+    /// Creates a budget that earns `share_ppm` millionths of an attempt per request. `None` creates
+    /// an unlimited budget.
     pub const fn new(share_ppm: Option<u32>) -> Self {
         Self {
             share_ppm,
-            saved_ppm: START_ATTEMPTS * ATTEMPT_PPM,
+            balance_ppm: INITIAL_BALANCE * ATTEMPT_PPM,
         }
     }
 
+    /// Restores the initial balance.
     pub const fn reset(&mut self) {
         *self = Self::new(self.share_ppm);
     }
 
-    /// A request arrives.
+    /// Makes the deposit for one new request.
     #[inline]
     pub fn earn(&mut self) {
         let share_ppm = u64::from(self.share_ppm.unwrap_or(0));
-        self.saved_ppm = (self.saved_ppm + share_ppm).min(SAVED_ATTEMPTS_MAX * ATTEMPT_PPM);
+        self.balance_ppm = (self.balance_ppm + share_ppm).min(MAX_BALANCE * ATTEMPT_PPM);
     }
 
-    /// False if the budget does not pay for an attempt.
+    /// Withdraws one attempt. Returns `false`, and withdraws nothing, if the balance is too low.
     pub const fn spend(&mut self) -> bool {
-        let left = self.saved_ppm.checked_sub(ATTEMPT_PPM);
-        if let (Some(_), Some(left)) = (self.share_ppm, left) {
-            self.saved_ppm = left;
+        let remaining = self.balance_ppm.checked_sub(ATTEMPT_PPM);
+        if let (Some(_), Some(remaining)) = (self.share_ppm, remaining) {
+            self.balance_ppm = remaining;
         }
-        self.share_ppm.is_none() || left.is_some()
+        self.share_ppm.is_none() || remaining.is_some()
     }
 }
 
@@ -50,7 +58,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_pays_more_than_documented(
+        fn extra_attempts_never_exceed_the_initial_balance_plus_deposits(
             share_ppm in 0_u32..2_000_000,
             steps in proptest::collection::vec((0_u32..4, 0_u32..6), 1..300),
         ) {

@@ -1,8 +1,9 @@
-//! After which time a load balancer sends a hedge: a fixed one, or a percentile of recent latencies.
+//! The delay after which a node sends a hedge: either fixed, or a percentile of recent latencies.
 //!
-//! Attempts that timed out or were cancelled count with the time until then: without them the percentile would be too low.
-//! It is read when `REFRESH_NS` have passed since the last time and `LATENCIES_MIN` latencies were counted, and counting
-//! starts again. Before the first time there are no hedges. Finagle's `BackupRequestFilter` does the same with a window of
+//! Attempts that timed out or were canceled count with their duration so far, because the
+//! percentile would otherwise be too low. The percentile is recomputed once `REFRESH_NS` has passed
+//! and `MIN_SAMPLES` latencies are recorded, and the histogram is then cleared. No hedges are sent
+//! before the first computation. Finagle's `BackupRequestFilter` works similarly, with a window of
 //! 30 s.
 
 use crate::base::latency_table::bucket_of;
@@ -10,22 +11,26 @@ use crate::base::time::{Nanos, SECOND};
 use crate::config::{Hedge, HedgeAfter};
 use crate::node::counters::RecentTable;
 
-const LATENCIES_MIN: u32 = 20;
+/// The minimum number of latencies from which a percentile is computed.
+const MIN_SAMPLES: u32 = 20;
+/// The minimum time between two computations of the percentile.
 const REFRESH_NS: Nanos = 3 * SECOND;
 
+/// The current hedge delay of one node.
 #[derive(Clone, Debug)]
 pub struct HedgeDelay {
     after: HedgeAfter,
     table: RecentTable,
     count: u32,
-    /// When the table was emptied last.
-    since_ns: Nanos,
-    present_ns: Option<Nanos>,
+    /// When the percentile was last computed.
+    refreshed_ns: Nanos,
+    current_ns: Option<Nanos>,
 }
 
 impl HedgeDelay {
+    /// Creates the delay for the hedging rule `hedge`.
     pub fn new(hedge: &Hedge) -> Self {
-        let present_ns = if let HedgeAfter::Delay(ns) = hedge.after {
+        let current_ns = if let HedgeAfter::Delay(ns) = hedge.after {
             Some(ns)
         } else {
             None
@@ -35,11 +40,12 @@ impl HedgeDelay {
             after: hedge.after,
             table,
             count: 0,
-            since_ns: 0,
-            present_ns,
+            refreshed_ns: 0,
+            current_ns,
         }
     }
 
+    /// Records the latency of an attempt that ended at `at_ns`.
     pub fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
             self.refresh(at_ns);
@@ -48,26 +54,27 @@ impl HedgeDelay {
         }
     }
 
-    /// For an attempt that is sent at `at_ns`; `None`: no hedge.
+    /// Returns the hedge delay for an attempt that is sent at `at_ns`, or `None` if no percentile
+    /// is available yet.
     pub fn delay_ns(&mut self, at_ns: Nanos) -> Option<Nanos> {
         self.refresh(at_ns);
-        self.present_ns
+        self.current_ns
     }
 
     fn refresh(&mut self, at_ns: Nanos) {
         let HedgeAfter::Percentile(percent) = self.after else {
             return;
         };
-        if self.count >= LATENCIES_MIN && at_ns >= self.since_ns.saturating_add(REFRESH_NS) {
-            self.present_ns = Some(std::mem::take(&mut self.table).quantile_ns(percent / 100.0));
-            (self.count, self.since_ns) = (0, at_ns);
+        if self.count >= MIN_SAMPLES && at_ns >= self.refreshed_ns.saturating_add(REFRESH_NS) {
+            self.current_ns = Some(std::mem::take(&mut self.table).quantile_ns(percent / 100.0));
+            (self.count, self.refreshed_ns) = (0, at_ns);
         }
     }
 
-    /// The time of the last refresh stays.
+    /// Discards the latencies and the percentile, but keeps the time of the last computation.
     pub fn reset(&mut self) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
-            (self.table, self.count, self.present_ns) = (RecentTable::default(), 0, None);
+            (self.table, self.count, self.current_ns) = (RecentTable::default(), 0, None);
         }
     }
 }
@@ -78,7 +85,7 @@ mod tests {
     use crate::base::time::MILLISECOND;
 
     #[test]
-    fn percentile_is_read_once_per_refresh_and_only_from_enough_latencies() {
+    fn percentile_is_recomputed_once_per_interval_and_only_with_enough_samples() {
         let hedge = Hedge {
             after: HedgeAfter::Percentile(90.0),
             ..Hedge::default()
@@ -93,8 +100,8 @@ mod tests {
             for ms in latencies_ms {
                 delay.measure(measured_s * SECOND, ms * MILLISECOND);
             }
-            let found_ms = delay.delay_ns(at_s * SECOND).map(|ns| ns / MILLISECOND);
-            assert_eq!(found_ms, expected_ms, "after {at_s} s");
+            let actual_ms = delay.delay_ns(at_s * SECOND).map(|ns| ns / MILLISECOND);
+            assert_eq!(actual_ms, expected_ms, "after {at_s} s");
         }
         delay.reset();
         assert_eq!(delay.delay_ns(20 * SECOND), None);

@@ -1,49 +1,58 @@
-//! Timers of requests. They are not cancelled: a timer that is no longer needed has no effect.
+//! The timers of requests. A timer is never canceled. If it is obsolete when it expires, it has no
+//! effect.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
 use crate::base::time::Nanos;
 
-/// Simultaneous timers run in this order.
+/// What a timer triggers. Simultaneous timers run in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimerKind {
-    /// The client gives the request up.
+    /// The whole request times out.
     Deadline,
-    /// An attempt has taken too long.
+    /// One attempt times out.
     GiveUp,
+    /// The backoff before a retry ends.
     Retry,
+    /// The hedge delay of an attempt ends.
     Hedge,
-    /// A server in front no longer waits for the answer.
+    /// A server of the calling tier cancels its call.
     HangUp,
 }
 
+/// A timer of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timer {
+    /// When the timer expires.
     pub at_ns: Nanos,
+    /// What the timer triggers.
     pub kind: TimerKind,
-    /// Of the first attempt of the request (`Deadline`, `Retry`), or of the attempt concerned. `HangUp`: the admission number of
-    /// the caller.
+    /// The request ID for `Deadline` and `Retry`, the attempt number for `AttemptTimeout` and
+    /// `Hedge`, and the caller's admission number for `CallerCanceled`.
     pub number: u32,
-    /// `HangUp`: the calling server.
+    /// The slot of the request. For `CallerCanceled`, it is the calling server instead.
     pub slot: u32,
 }
 
+/// The pending timers of one node, ordered by time.
+///
+/// All requests have the same timeouts, so deadlines and attempt timeouts are nearly always set in
+/// time order. They use plain queues, which are faster than the heap.
 #[derive(Clone, Debug)]
 pub struct Timers {
-    /// Nearly always set in the order of time, because all requests have the same timeouts.
     deadlines: VecDeque<Timer>,
-    give_ups: VecDeque<Timer>,
+    attempt_timeouts: VecDeque<Timer>,
     others: BinaryHeap<Reverse<Timer>>,
     next_ns: Nanos,
 }
 
 impl Default for Timers {
     fn default() -> Self {
-        let (deadlines, give_ups, others) = Default::default();
+        let (deadlines, attempt_timeouts, others) = Default::default();
         Self {
             deadlines,
-            give_ups,
+            attempt_timeouts,
             others,
             next_ns: Nanos::MAX,
         }
@@ -51,27 +60,28 @@ impl Default for Timers {
 }
 
 impl Timers {
+    /// Adds a timer.
     #[inline]
     pub fn set(&mut self, timer: Timer) {
         self.next_ns = self.next_ns.min(timer.at_ns);
-        let in_order = match timer.kind {
+        let queue = match timer.kind {
             TimerKind::Deadline => &mut self.deadlines,
-            TimerKind::GiveUp => &mut self.give_ups,
+            TimerKind::GiveUp => &mut self.attempt_timeouts,
             _ => return self.others.push(Reverse(timer)),
         };
-        // Requests whose connection stands overtake those that wait for a server.
-        if in_order.back().is_some_and(|last| last.at_ns > timer.at_ns) {
-            let later = in_order
+        // A request with an open connection can overtake requests that wait for a server.
+        if queue.back().is_some_and(|last| last.at_ns > timer.at_ns) {
+            let later = queue
                 .iter()
                 .rev()
                 .take_while(|later| later.at_ns > timer.at_ns);
-            in_order.insert(in_order.len() - later.count(), timer);
+            queue.insert(queue.len() - later.count(), timer);
         } else {
-            in_order.push_back(timer);
+            queue.push_back(timer);
         }
     }
 
-    /// `Nanos::MAX`: there is none.
+    /// Returns when the next timer expires, or `Nanos::MAX` if there is none.
     pub const fn next_ns(&self) -> Nanos {
         self.next_ns
     }
@@ -81,15 +91,16 @@ impl Timers {
         self.deadlines
             .front()
             .into_iter()
-            .chain(self.give_ups.front())
+            .chain(self.attempt_timeouts.front())
             .chain(other)
             .min()
     }
 
+    /// Removes and returns the next timer.
     pub fn take(&mut self) -> Option<Timer> {
         let timer = match self.next()?.kind {
             TimerKind::Deadline => self.deadlines.pop_front(),
-            TimerKind::GiveUp => self.give_ups.pop_front(),
+            TimerKind::GiveUp => self.attempt_timeouts.pop_front(),
             _ => self.others.pop().map(|Reverse(timer)| timer),
         };
         self.next_ns = self.next().map_or(Nanos::MAX, |next| next.at_ns);

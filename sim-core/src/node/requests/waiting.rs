@@ -1,5 +1,5 @@
-//! Requests that wait at a load balancer until a server is eligible, first in, first out (`on_no_server.queue`), or until a
-//! connection is free (`max_connections`).
+//! The FIFO queue of requests that wait at a node for an eligible server (`on_no_server.queue`) or
+//! for a free connection (`max_connections`).
 
 use std::collections::VecDeque;
 
@@ -9,33 +9,44 @@ use crate::config::setup::Setup;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
 
+/// A request as a node stores it.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientRequest {
+    /// When the request arrived at the node.
     pub arrived_ns: Nanos,
-    /// Demand bits, or service time [ns].
+    /// The random bits that determine the request's work, or its service time in nanoseconds if a
+    /// trace specifies it.
     pub demand: u64,
+    /// The closed-loop client that sent the request, if any.
     pub client: Option<u32>,
-    /// What policies hash.
+    /// The key that hashing policies use.
     pub key: u64,
+    /// The session of the request. In a called tier, it identifies the caller.
     pub session: Session,
-    /// Of the connections of its node.
+    /// The index of the persistent connection that carries the request.
     pub connection: u32,
 }
 
+/// The requests that wait at one node.
 #[derive(Clone, Debug)]
 pub struct RequestQueue {
+    /// The waiting requests, oldest first.
     pub requests: VecDeque<ClientRequest>,
     limit: usize,
     timeout_ns: Nanos,
-    /// Where no server is in use, nobody waits.
+    /// Whether requests wait only if all servers are full. If no server is healthy, they are then
+    /// rejected instead.
     is_only_for_full: bool,
-    /// Of requests that have waited for `timeout_ns`.
+    /// The outcome of a request that has waited too long: a timeout if its deadline comes first,
+    /// and otherwise a rejection.
     pub outcome: Outcome,
-    /// The newest event of its load balancer in an event loop [ns].
+    /// The time of the node's latest event. The event loop uses it to retry the queue only once per
+    /// quantum boundary.
     pub event_ns: Nanos,
 }
 
 impl RequestQueue {
+    /// Creates an empty queue with the limits of the scenario.
     pub fn new(setup: &Setup) -> Self {
         let (limit, queue_ns) = match setup.health.on_no_server {
             OnNoServer::Queue {
@@ -67,7 +78,8 @@ impl RequestQueue {
         }
     }
 
-    /// False if the queue is full, or takes only requests that wait for full servers. `has_servers`: some are in use.
+    /// Queues a request that found no eligible server, and returns whether it was accepted.
+    /// `has_servers` says whether any server is healthy.
     pub fn push(&mut self, request: ClientRequest, has_servers: bool) -> bool {
         let fits = self.requests.len() < self.limit && (has_servers || !self.is_only_for_full);
         if fits {
@@ -76,7 +88,8 @@ impl RequestQueue {
         fits
     }
 
-    /// When the next request times out [ns]; `Nanos::MAX`: never.
+    /// Returns when the oldest request times out, or `Nanos::MAX` if it never does or the queue is
+    /// empty.
     #[inline]
     pub fn next_ns(&self) -> Nanos {
         let first = self.requests.front();

@@ -18,7 +18,7 @@ use crate::node::traffic::Arrival;
 use crate::policy::Policy;
 use crate::policy::view::Candidates;
 
-/// In place of a server id: no server was eligible.
+/// The placeholder server ID of a request for which no server was eligible.
 const NO_SERVER: u32 = u32::MAX;
 
 impl<P: Policy + ?Sized> BalancerStep<'_, P> {
@@ -26,11 +26,11 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     pub(super) fn run_fast_path(&mut self, due: &[Response], arrivals: &[Arrival]) {
         let mut chosen = std::mem::take(&mut self.worker.chosen);
         // After a crash, a node still receives responses to the requests that it lost.
-        let is_known = |response: &Response| response.request >= self.in_flight.since_ns;
-        let mut known = Vec::new();
-        let due = if self.in_flight.since_ns > 0 && !due.iter().all(is_known) {
-            known.extend(due.iter().copied().filter(is_known));
-            &known[..]
+        let is_open = |response: &Response| response.request >= self.in_flight.since_ns;
+        let mut open = Vec::new();
+        let due = if self.in_flight.since_ns > 0 && !due.iter().all(is_open) {
+            open.extend(due.iter().copied().filter(is_open));
+            &open[..]
         } else {
             due
         };
@@ -40,6 +40,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         self.worker.chosen = chosen;
     }
 
+    /// Records the outcome and the latency of each response. The common case, in which all
+    /// succeeded and all are on the same side of the measurement window, is recorded as one batch.
     #[inline(never)]
     fn record_responses(&mut self, due: &[Response]) {
         let window = self.setup.window();
@@ -63,8 +65,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         }
     }
 
-    /// Counts successful requests. `measured` is 1 if all arrived in the measurement window, and 0
-    /// if none did.
+    /// Counts successful requests. `measured` is the index into the counters: 1 if all arrived in
+    /// the measurement window, and 0 if none did.
     #[inline]
     fn record(&mut self, measured: usize, responses: &[Response]) {
         let (ticks, start_ns) = (self.setup.ticks, self.start_ns);
@@ -86,6 +88,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         for (arrival, chosen) in arrivals.iter().zip(chosen) {
             let at_ns = arrival.at_ns;
             let offset_ns = (at_ns - self.start_ns) as u32;
+            // `Failed` sorts last, so all simultaneous responses come before this arrival.
             let moment = ArrivalOrder::new(&self.setup.ticks, offset_ns, Status::Failed);
             while let [response, rest @ ..] = due
                 && response.moment <= moment
@@ -118,7 +121,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     }
 
     /// Processes one arrival for the event loop. Returns the time at which the attempt reaches its
-    /// server [ns] and the attempt, which the caller must deliver.
+    /// server and the attempt, which the caller must deliver.
     #[inline(always)]
     pub(super) fn on_single_arrival(&mut self, arrival: Arrival) -> Option<(Nanos, Dispatch)> {
         let Arrival { at_ns, demand, .. } = arrival;
@@ -156,6 +159,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         self.update_view(response);
     }
 
+    /// Reports a response to the view and the policy.
     #[inline(always)]
     fn update_view(&mut self, response: &Response) {
         let (server, status) = (ServerId(response.server), response.moment.status());
@@ -173,6 +177,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         }
     }
 
+    /// Sends the attempt of each arrival to its chosen server.
     fn send_all(&mut self, arrivals: &[Arrival], chosen: &[u32]) {
         // Attempts that cross zones must be counted one by one.
         let delay_ns = self
@@ -214,11 +219,11 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             // Attempts sent from this time on arrive after `tick`.
             let until_ns = setup.ticks.start_ns(tick + 1) - delay_ns;
             let count = arrivals.partition_point(|arrival| arrival.at_ns < until_ns);
-            let (these, later) = arrivals.split_at(count);
+            let (batch, later) = arrivals.split_at(count);
             let (servers, chosen_later) = chosen.split_at(count);
             // Wraps around if the tick starts before the delay has passed.
             let zero_ns = setup.ticks.start_ns(tick).wrapping_sub(delay_ns);
-            let sent = these.iter().zip(servers);
+            let sent = batch.iter().zip(servers);
             let dispatch = |(sent, &server): (&Arrival, &u32)| Dispatch {
                 offset_ns: sent.at_ns.wrapping_sub(zero_ns) as u32,
                 server,

@@ -10,12 +10,12 @@
 )]
 
 mod fast_path;
-mod prefill_decode; // disaggregated LLM serving
+mod prefill_decode;
 mod request_lifecycle;
 pub(in crate::engine) mod single_event;
-mod timeouts; // abandoned requests
-mod timers; // timers and closed-loop clients
-mod waiting; // requests that wait at the node // entry points for the event loop
+mod timeouts;
+mod timers;
+mod waiting;
 
 use super::prelude::*;
 use crate::base::ids::ServerId;
@@ -123,7 +123,7 @@ pub fn selection(
     next_due.requests_at(next);
 }
 
-/// The next tick in which a node wakes up or a message reaches a server.
+/// Returns the next tick in which a node wakes up or a message reaches a server.
 fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffers]) -> u64 {
     let wakeup_ns = wakeups
         .iter()
@@ -141,24 +141,32 @@ fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffer
 /// The data that all nodes read during a tick.
 #[derive(Clone, Copy)]
 pub(in crate::engine) struct Shared<'a> {
+    /// The parameters of the run.
     pub setup: &'a Setup,
-    /// The start of the tick [ns]. Messages store their arrival time as an offset from it.
+    /// The start of the tick. Messages store their arrival time as an offset from it.
     pub start_ns: Nanos,
+    /// Which heartbeats are recent enough to count.
     pub freshness: &'a Freshness,
+    /// The active network partitions.
     pub links: &'a Links,
+    /// The session cookies of the clients.
     pub cookies: &'a LastServers,
+    /// The responses of each shard.
     pub responses: &'a [Responses],
 }
 
 /// The columns of the node query of [`selection`].
 pub(in crate::engine) struct Nodes<'a> {
+    /// When each node next has work to do.
     pub wakeups: &'a mut [NextWakeup],
     views: &'a mut [View],
     indexes: &'a mut [SelectionIndex],
+    /// The request source of each node.
     pub traffic: &'a mut [Traffic],
     in_flight: &'a mut [InFlight],
     health: &'a mut [HealthRules],
     streams: &'a mut [NodeStreams],
+    /// The counters of each node.
     pub counters: &'a mut [NodeCounters],
 }
 
@@ -202,6 +210,7 @@ impl<'a> Nodes<'a> {
         }
     }
 
+    /// Returns the components of the node in row `i`.
     #[inline(always)]
     pub fn get(&mut self, i: usize) -> Node<'_> {
         Node {
@@ -221,7 +230,7 @@ impl<'a> Nodes<'a> {
 /// function could not take the remaining fields. `$has_panic_mode` says whether the node can be
 /// below its panic threshold, where it ignores the age of heartbeats.
 macro_rules! balancer_step {
-    ($shared:expr, $id:expr, $node:ident, $worker:expr, $policy:expr, $has_panic_mode:expr) => {
+    ($shared:expr, $id:expr, $node:ident, $worker:expr, $policy:expr, panic_mode: $has_panic_mode:expr) => {
         BalancerStep {
             policy: $policy,
             setup: $shared.setup,
@@ -290,11 +299,11 @@ fn step_balancer(
     }
 
     if setup.needs_general_loop {
-        let mut step = balancer_step!(shared, id, node, worker, &mut **node.index, true);
+        let mut step = balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true);
         step.run_general_loop(due, &arrivals, is_boundary);
     } else {
         with_policy!(&mut *node.index, policy => {
-            balancer_step!(shared, id, node, worker, policy, false).run_fast_path(due, &arrivals);
+            balancer_step!(shared, id, node, worker, policy, panic_mode: false).run_fast_path(due, &arrivals);
         });
     }
 
@@ -406,7 +415,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         } = *request;
         let number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.health.connections.as_mut();
-        request.connection = connections.map_or(0, |all| all.draw(self.setup, number, arrived_ns));
+        request.connection = connections.map_or(0, |connections| connections.draw(self.setup, number, arrived_ns));
         request.demand = self.setup.demand_of(demand, key, session, request.client);
         request.key = if self.setup.hashes_sessions {
             session.id()
@@ -417,6 +426,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         connected.or_else(|| self.sticky_server(arrived_ns, session, None))
     }
 
+    /// Returns the server to which `session` is bound, if the node may use it.
     fn sticky_server(
         &self,
         at_ns: Nanos,
@@ -428,6 +438,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         sessions.keeper(self.setup, self.cookies, session, &candidates)
     }
 
+    /// Asks the policy for a server other than `exclude`. Returns `None` if no server is eligible.
     #[inline]
     fn select(
         &mut self,
@@ -465,12 +476,14 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         Some(server)
     }
 
+    /// Counts a new attempt to `server` in the view, and notifies the policy.
     #[inline]
     fn record_send(&mut self, at_ns: Nanos, server: ServerId) {
         let state = self.view.count_own(server, true);
         self.policy.on_send(server, &state, at_ns);
     }
 
+    /// Counts an attempt and puts it on the network.
     #[inline(always)]
     fn send(&mut self, at_ns: Nanos, server: ServerId, request: u64, attempt: u32, demand: u64) {
         self.count_sent(server.0);
@@ -496,6 +509,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         );
     }
 
+    /// Removes an attempt that has ended from the view, and notifies the policy.
     fn forget_attempt(&mut self, server: ServerId, response: &AttemptResult) {
         let state = self.view.count_own(server, false);
         self.policy.on_response(server, &state, response);

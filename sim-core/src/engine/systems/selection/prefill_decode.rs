@@ -2,11 +2,14 @@
 //! the response. A retry starts with the prefill again.
 
 use super::BalancerStep;
+use super::request_lifecycle::AttemptKind;
 use crate::base::time::Nanos;
 use crate::model::result::Outcome;
 use crate::policy::Policy;
 
 impl BalancerStep<'_, dyn Policy> {
+    /// Sends a request whose prefill has finished to a decode server, or rejects it if there is
+    /// none.
     #[cold]
     pub(super) fn start_decode(&mut self, at_ns: Nanos, slot: u32) {
         let request = self.in_flight.attempts.history(slot).request;
@@ -14,8 +17,8 @@ impl BalancerStep<'_, dyn Policy> {
         let server = self.select(at_ns, &request, None);
         self.policy.ask_for_decoder(false);
         match server {
-            Some(server) => self.start_attempt(at_ns, slot, server, false),
-            None => self.end_request(at_ns, slot, Outcome::Rejected),
+            Some(server) => self.start_attempt(at_ns, slot, server, AttemptKind::Regular),
+            None => self.fail_request(at_ns, slot, Outcome::Rejected),
         }
     }
 }

@@ -16,6 +16,7 @@
 use std::iter::Peekable;
 
 use super::BalancerStep;
+use super::timeouts::Blame;
 use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
 use crate::config::{Avoid, RetryConcurrency};
@@ -35,7 +36,16 @@ use crate::policy::Policy;
 use crate::policy::view::Candidates;
 use crate::policy::view::barred::Reasons;
 
-/// The time of the next event [ns], or `Nanos::MAX` if there is none.
+/// Why an attempt is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AttemptKind {
+    /// A first attempt, a retry, or the decode stage of an LLM request.
+    Regular,
+    /// An additional attempt while another one is still in flight.
+    Hedge,
+}
+
+/// Returns the time of the next event, or `Nanos::MAX` if there is none.
 fn first_ns<T>(events: &mut Peekable<impl Iterator<Item = (Nanos, T)>>) -> Nanos {
     events.peek().map_or(Nanos::MAX, |&(at_ns, _)| at_ns)
 }
@@ -53,15 +63,15 @@ impl BalancerStep<'_, dyn Policy> {
         let (start_ns, ticks) = (self.start_ns, self.setup.ticks);
         let end_ns = start_ns + ticks.tick_ns;
         let at_offset = |offset_ns: u32| start_ns + Nanos::from(offset_ns);
-        let notes = self
+        let signals = self
             .responses
             .iter()
             .flat_map(|shard| shard.notes_to(self.id));
-        let mut notes: Vec<&SignalMessage> = notes.collect();
-        notes.sort_unstable_by_key(|note| note.order());
-        let mut notes = notes
+        let mut signals: Vec<&SignalMessage> = signals.collect();
+        signals.sort_unstable_by_key(|signal| signal.order());
+        let mut signals = signals
             .into_iter()
-            .map(|note| (at_offset(note.offset_ns), note))
+            .map(|signal| (at_offset(signal.offset_ns), signal))
             .peekable();
         let due = due
             .iter()
@@ -76,14 +86,14 @@ impl BalancerStep<'_, dyn Policy> {
         }
         loop {
             let timer_ns = self.next_timer_ns();
-            let message_ns = first_ns(&mut notes).min(first_ns(&mut due));
+            let message_ns = first_ns(&mut signals).min(first_ns(&mut due));
             let at_ns = message_ns.min(timer_ns).min(first_ns(&mut arrivals));
             if at_ns >= end_ns {
                 return;
             }
             self.worker.events += 1;
-            if let Some((_, note)) = notes.next_if(|next| next.0 == at_ns) {
-                self.on_load_signal(at_ns, note);
+            if let Some((_, signal)) = signals.next_if(|next| next.0 == at_ns) {
+                self.on_load_signal(at_ns, signal);
             } else if let Some((_, response)) = due.next_if(|next| next.0 == at_ns) {
                 self.on_response(at_ns, response);
             } else if at_ns == timer_ns {
@@ -94,14 +104,16 @@ impl BalancerStep<'_, dyn Policy> {
         }
     }
 
-    fn on_load_signal(&mut self, at_ns: Nanos, note: &SignalMessage) {
-        if !self.health.is_running || self.links.cut_to_node(note.server, self.id) {
+    fn on_load_signal(&mut self, at_ns: Nanos, signal: &SignalMessage) {
+        if !self.health.is_running || self.links.cut_to_node(signal.server, self.id) {
             return;
         }
-        self.counters.notes += u64::from(note.kind.is_alone());
-        self.policy.on_note(note, at_ns);
+        self.counters.notes += u64::from(signal.kind.is_alone());
+        self.policy.on_note(signal, at_ns);
     }
 
+    /// Processes a response to an attempt or a health check. A response that is no longer awaited
+    /// only counts as wasted work.
     #[inline]
     pub(super) fn on_response(&mut self, at_ns: Nanos, response: &Response) {
         let Response {
@@ -185,44 +197,45 @@ impl BalancerStep<'_, dyn Policy> {
         let is_decoding =
             self.setup.workload.tokens.is_some() && attempt.server.0 >= self.setup.prefill_servers;
         if is_decoding && status == Status::Ok && self.is_measured(arrived_ns) {
-            let times_ns = [at_ns - arrived_ns, self.service_time(response).writing_ns];
-            self.worker.tokens.record(self.setup, demand, times_ns);
+            let decode_ns = self.service_time(response).writing_ns;
+            self.worker.tokens.record(self.setup, demand, at_ns - arrived_ns, decode_ns);
         }
     }
 
+    /// Tells the policy which prompt a new attempt carries, and updates the stick table.
     #[cold]
-    fn record_placement(&mut self, at_ns: Nanos, slot: u32, sent: &Attempt, begins: bool) {
-        let ClientRequest {
-            demand,
-            key,
-            session,
-            ..
-        } = self.in_flight.attempts.history(slot).request;
+    fn record_affinity_start(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt) {
+        let request = self.in_flight.attempts.history(slot).request;
         if self.setup.needs.prompts {
-            self.policy
-                .on_prompt(sent.server, self.setup.prompt(demand, key), begins);
+            let prompt = self.setup.prompt(request.demand, request.key);
+            self.policy.on_prompt(attempt.server, prompt, true);
         }
-        if let (Some(sessions), true) = (&mut self.in_flight.sessions, begins && !sent.is_hedge) {
-            sessions.send(
-                self.setup,
-                &Visit {
-                    at_ns,
-                    session,
-                    server: sent.server,
-                },
-            );
+        if let Some(sessions) = &mut self.in_flight.sessions && !attempt.is_hedge {
+            let visit = Visit { at_ns, session: request.session, server: attempt.server };
+            sessions.send(self.setup, &visit);
         }
     }
 
+    /// Tells the policy that a server is no longer processing the prompt of an attempt.
+    #[cold]
+    fn record_affinity_end(&mut self, slot: u32, attempt: &Attempt) {
+        if self.setup.needs.prompts {
+            let request = self.in_flight.attempts.history(slot).request;
+            let prompt = self.setup.prompt(request.demand, request.key);
+            self.policy.on_prompt(attempt.server, prompt, false);
+        }
+    }
+
+    /// Ends a request whose attempt `winner` has succeeded, and abandons its other attempts.
     #[inline]
-    fn succeed(&mut self, at_ns: Nanos, slot: u32, answered: &Attempt) {
+    fn succeed(&mut self, at_ns: Nanos, slot: u32, winner: &Attempt) {
         let arrived_ns = self.in_flight.arrived_ns(slot);
         if self.is_measured(arrived_ns) {
             let first_ns = self.in_flight.attempts.first_sent_ns(slot);
             self.counters.queued_ns += u128::from(first_ns - arrived_ns);
         }
-        self.counters.efforts.hedges_won += u64::from(answered.is_hedge);
-        let cancels = self
+        self.counters.efforts.hedges_won += u64::from(winner.is_hedge);
+        let cancels_losers = self
             .setup
             .workload
             .attempts
@@ -232,10 +245,12 @@ impl BalancerStep<'_, dyn Policy> {
         while let Some(loser) = self.in_flight.attempts.newest_awaited(slot) {
             self.health.abandon(loser.server, loser.sent_ns);
             self.end_attempt(at_ns, slot, &loser, None);
-            self.cancel(at_ns, &loser, cancels);
+            if cancels_losers {
+                self.cancel(at_ns, &loser);
+            }
         }
         let request = self.in_flight.end(slot);
-        self.end(at_ns, &request, Outcome::Ok, Some(answered));
+        self.end(at_ns, &request, Outcome::Ok, Some(winner));
     }
 
     /// Acts on an expired timer. Timers are never canceled, so its request may have ended or moved
@@ -250,11 +265,9 @@ impl BalancerStep<'_, dyn Policy> {
         match kind {
             TimerKind::Deadline | TimerKind::Retry if !self.in_flight.is_named(slot, number) => {}
             TimerKind::Deadline => {
-                self.time_out(
-                    at_ns,
-                    slot,
-                    self.setup.workload.attempts.blames_late_servers(),
-                );
+                let blames_servers = self.setup.workload.attempts.blames_late_servers();
+                let blame = if blames_servers { Blame::Server } else { Blame::None };
+                self.time_out(at_ns, slot, blame);
             }
             TimerKind::HangUp => self.hang_up(
                 at_ns,
@@ -264,7 +277,7 @@ impl BalancerStep<'_, dyn Policy> {
                 },
             ),
             TimerKind::Retry => {
-                self.hold(slot, false);
+                self.end_backoff(slot);
                 self.retry(at_ns, slot);
             }
             TimerKind::GiveUp => {
@@ -274,7 +287,7 @@ impl BalancerStep<'_, dyn Policy> {
                 let Some(attempt) = awaited.filter(is_connected) else {
                     return;
                 };
-                self.give_up(at_ns, slot, &attempt, Some(Status::TimedOut), true);
+                self.give_up(at_ns, slot, &attempt, Some(Status::TimedOut), Blame::Server);
                 self.counters.efforts.attempts_timed_out += 1;
                 self.attempt_failed(at_ns, slot, &attempt, FailureKind::TimedOut);
                 self.serve_waiting(at_ns);
@@ -294,7 +307,7 @@ impl BalancerStep<'_, dyn Policy> {
                 } else if let Some(server) = self.choose_untried(at_ns, slot) {
                     self.counters.efforts.hedges += 1;
                     self.in_flight.attempts.history_mut(slot).hedges += 1;
-                    self.start_attempt(at_ns, slot, server, true);
+                    self.start_attempt(at_ns, slot, server, AttemptKind::Hedge);
                 }
             }
         }
@@ -317,7 +330,7 @@ impl BalancerStep<'_, dyn Policy> {
             ..
         } = *attempt;
         if self.setup.has_affinity {
-            self.record_placement(at_ns, slot, attempt, false);
+            self.record_affinity_end(slot, attempt);
         }
         self.in_flight.attempts.end(slot, number);
         if let Some(hedging) = &mut self.in_flight.hedging
@@ -340,27 +353,27 @@ impl BalancerStep<'_, dyn Policy> {
         );
     }
 
-    pub(super) fn cancel(&mut self, at_ns: Nanos, attempt: &Attempt, is_wanted: bool) {
-        if is_wanted {
-            self.counters.efforts.cancels += 1;
-            self.post(at_ns, attempt.server, attempt.number, Message::Cancel);
-        }
+    /// Tells the server of an attempt to drop it.
+    pub(super) fn cancel(&mut self, at_ns: Nanos, attempt: &Attempt) {
+        self.counters.efforts.cancels += 1;
+        self.post(at_ns, attempt.server, attempt.number, Message::Cancel);
     }
 
+    /// Ends the request in `slot` without a successful attempt.
     #[inline]
-    pub(super) fn end_request(&mut self, at_ns: Nanos, slot: u32, outcome: Outcome) {
+    pub(super) fn fail_request(&mut self, at_ns: Nanos, slot: u32, outcome: Outcome) {
         let request = self.in_flight.end(slot);
         self.end(at_ns, &request, outcome, None);
     }
 
-    /// Records the outcome of a request. `answered` is the attempt that succeeded, if any.
+    /// Records the outcome of a request. `winner` is the attempt that succeeded, if any.
     #[inline(always)]
     pub(super) fn end(
         &mut self,
         at_ns: Nanos,
         request: &ClientRequest,
         outcome: Outcome,
-        answered: Option<&Attempt>,
+        winner: Option<&Attempt>,
     ) {
         let ClientRequest {
             arrived_ns,
@@ -370,7 +383,7 @@ impl BalancerStep<'_, dyn Policy> {
             ..
         } = *request;
         if let Some(log) = &mut self.worker.log {
-            let sent = answered.map(|attempt| (attempt.sent_ns, attempt.server.0));
+            let sent = winner.map(|attempt| (attempt.sent_ns, attempt.server.0));
             let (end_ns, node) = (at_ns, self.id);
             log.push(LoggedRequest {
                 end_ns,
@@ -400,6 +413,7 @@ impl BalancerStep<'_, dyn Policy> {
         }
     }
 
+    /// Retries or ends a request after a failed attempt, unless another attempt is still in flight.
     fn attempt_failed(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, kind: FailureKind) {
         let history = self.in_flight.attempts.history_mut(slot);
         (history.last, history.last_server) = (kind, attempt.server);
@@ -413,7 +427,7 @@ impl BalancerStep<'_, dyn Policy> {
             None
         };
         let Some(start_ns) = start_ns else {
-            return self.end_request(at_ns, slot, kind.outcome());
+            return self.fail_request(at_ns, slot, kind.outcome());
         };
         self.in_flight.note_retry(slot);
         if start_ns == at_ns {
@@ -427,21 +441,32 @@ impl BalancerStep<'_, dyn Policy> {
             slot,
         };
         self.in_flight.timers.set(timer);
-        self.hold(slot, true);
+        self.begin_backoff(slot);
     }
 
-    /// Begins or ends counting a request toward the load of its last server, during the backoff of
-    /// a retry that must go to that server.
-    pub(super) fn hold(&mut self, slot: u32, begins: bool) {
-        if self.setup.workload.attempts.retries.avoid == Avoid::Others {
-            let server = self.in_flight.attempts.history(slot).last_server;
-            self.policy
-                .on_report(server, &self.view.hold(server, begins));
+    /// Counts a request toward the load of its last server during a backoff, if the retry must go
+    /// to that server.
+    fn begin_backoff(&mut self, slot: u32) {
+        if let Some(server) = self.pinned_server(slot) {
+            self.policy.on_report(server, &self.view.hold(server, true));
         }
     }
 
-    /// Decides whether to retry a request whose last attempt has failed. Returns the start time of
-    /// the retry [ns].
+    /// Reverses [`Self::begin_backoff`].
+    pub(super) fn end_backoff(&mut self, slot: u32) {
+        if let Some(server) = self.pinned_server(slot) {
+            self.policy.on_report(server, &self.view.hold(server, false));
+        }
+    }
+
+    /// Returns the last server of a request if retries must go to the same server.
+    fn pinned_server(&self, slot: u32) -> Option<ServerId> {
+        (self.setup.workload.attempts.retries.avoid == Avoid::Others)
+            .then(|| self.in_flight.attempts.history(slot).last_server)
+    }
+
+    /// Decides whether to retry a request whose last attempt has failed, and returns the start time
+    /// of the retry.
     fn plan_retry(&mut self, at_ns: Nanos, slot: u32) -> Option<Nanos> {
         let rules = &self.setup.workload.attempts.retries;
         let retries = self.in_flight.attempts.history(slot).retries;
@@ -451,7 +476,7 @@ impl BalancerStep<'_, dyn Policy> {
         let backoff = rules.backoff.as_ref();
         let wait_ns = backoff.map_or(0, |b| b.wait_ns(retries, &mut self.streams.backoff));
         let start_ns = at_ns.saturating_add(wait_ns);
-        // A simultaneous deadline would end the retry.
+        // A deadline at the same instant runs first, so it would also prevent the retry.
         if wait_ns > 0 && start_ns >= self.in_flight.deadline_ns(slot) {
             return None;
         }
@@ -468,6 +493,7 @@ impl BalancerStep<'_, dyn Policy> {
         is_allowed.then_some(start_ns)
     }
 
+    /// Sends a retry. If no server is available, the request ends with its last failure.
     fn retry(&mut self, at_ns: Nanos, slot: u32) {
         let history = self.in_flight.attempts.history(slot);
         let (kind, last) = (history.last, history.last_server);
@@ -485,11 +511,11 @@ impl BalancerStep<'_, dyn Policy> {
             Avoid::Redraw(draws) => self.redraw(at_ns, slot, draws),
         });
         let Some(server) = server else {
-            return self.end_request(at_ns, slot, kind.outcome());
+            return self.fail_request(at_ns, slot, kind.outcome());
         };
         self.counters.retried += 1;
         self.counters.efforts.retried_for[kind as usize] += 1;
-        self.start_attempt(at_ns, slot, server, false);
+        self.start_attempt(at_ns, slot, server, AttemptKind::Regular);
     }
 
     /// Selects a server, and selects again up to `draws` times while the choice has already had the
@@ -527,14 +553,17 @@ impl BalancerStep<'_, dyn Policy> {
         chosen
     }
 
+    /// Sends an attempt of the request in `slot` to `server`, and starts its timeout and hedge
+    /// timers.
     #[inline]
     pub(super) fn start_attempt(
         &mut self,
         at_ns: Nanos,
         slot: u32,
         server: ServerId,
-        is_hedge: bool,
-    ) {
+        kind: AttemptKind,
+        ) {
+            let is_hedge = kind == AttemptKind::Hedge;
         let Self {
             setup, in_flight, ..
         } = self;
@@ -547,7 +576,7 @@ impl BalancerStep<'_, dyn Policy> {
             is_hedge,
         };
         in_flight.attempts.add(slot, attempt);
-        let mut set = |kind, after_ns| {
+        let mut set_timer = |kind, after_ns| {
             let at_ns = at_ns.saturating_add(after_ns);
             if at_ns < setup.over_ns() {
                 in_flight.timers.set(Timer {
@@ -559,7 +588,7 @@ impl BalancerStep<'_, dyn Policy> {
             }
         };
         if let Some(timeout_ns) = setup.workload.attempts.retries.attempt_timeout_ns {
-            set(TimerKind::GiveUp, timeout_ns);
+            set_timer(TimerKind::GiveUp, timeout_ns);
         }
         let (hedge, history) = (
             &setup.workload.attempts.hedge,
@@ -569,7 +598,7 @@ impl BalancerStep<'_, dyn Policy> {
             && history.hedges < hedge.max
             && let Some(delay_ns) = hedging.delay.delay_ns(at_ns)
         {
-            set(TimerKind::Hedge, delay_ns);
+            set_timer(TimerKind::Hedge, delay_ns);
         }
         let ClientRequest {
             demand,
@@ -578,18 +607,19 @@ impl BalancerStep<'_, dyn Policy> {
             ..
         } = history.request;
         let connection = (!is_hedge).then_some(connection);
-        let opens = self
+        let needs_handshake = self
             .health
             .connect(setup, connection, server, at_ns, self.counters);
-        let demand = setup.sent_demand((demand, client), earlier, server, opens);
+        let demand = setup.sent_demand((demand, client), earlier, server, needs_handshake);
         if setup.has_affinity {
-            self.record_placement(at_ns, slot, &attempt, true);
+            self.record_affinity_start(at_ns, slot, &attempt);
         }
         self.record_send(at_ns, server);
         self.health.sent(server, at_ns, self.view);
         self.send(at_ns, server, slot.into(), number, demand);
     }
 
+    /// Sends, queues or rejects a new request. `client` is its closed-loop client, if any.
     #[inline]
     pub(super) fn on_arrival(&mut self, arrival: &Arrival, client: Option<u32>) {
         let Arrival {
@@ -607,8 +637,8 @@ impl BalancerStep<'_, dyn Policy> {
             client,
             connection,
         };
-        let is_known = self.setup.knows_clients;
-        let mut server = if is_known {
+        let needs_binding = self.setup.knows_clients;
+        let mut server = if needs_binding {
             self.bind_client(&mut request)
         } else {
             None
@@ -648,12 +678,12 @@ impl BalancerStep<'_, dyn Policy> {
         let Some(server) = self.select(at_ns, request, None) else {
             return self.choose_fallback(at_ns);
         };
-        let warming = self
+        let slow_starts = self
             .health
             .warming
             .as_mut()
             .filter(|_| !self.setup.policy.scales_weights());
-        let accepts = warming.is_none_or(|warming| warming.stands(server, at_ns));
+        let accepts = slow_starts.is_none_or(|slow_starts| slow_starts.stands(server, at_ns));
         if accepts {
             Some(server)
         } else {
@@ -661,6 +691,7 @@ impl BalancerStep<'_, dyn Policy> {
         }
     }
 
+    /// Opens a request and sends its first attempt, followed by any probes that the policy wants.
     #[inline(always)]
     pub(super) fn start_request(
         &mut self,
@@ -669,19 +700,19 @@ impl BalancerStep<'_, dyn Policy> {
         server: ServerId,
     ) {
         let slot = self.in_flight.begin(request);
-        self.start_attempt(at_ns, slot, server, false);
+        self.start_attempt(at_ns, slot, server, AttemptKind::Regular);
         if !self.setup.needs.probes {
             return;
         }
-        let mut asked = std::mem::take(&mut self.worker.asked);
+        let mut targets = std::mem::take(&mut self.worker.asked);
         let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
         let candidates = candidates.with_key(request.key).within_pool();
         self.policy
-            .probes(&candidates, &mut self.streams.policy, &mut asked);
-        for server in asked.drain(..) {
+            .probes(&candidates, &mut self.streams.policy, &mut targets);
+        for server in targets.drain(..) {
             self.post(at_ns, server, self.counters.probes as u32, Message::Probe);
             self.counters.probes += 1;
         }
-        self.worker.asked = asked;
+        self.worker.asked = targets;
     }
 }

@@ -29,7 +29,7 @@ pub fn on_event(
     at_ns: Nanos,
     event: NodeEvent,
 ) -> bool {
-    balancer_step!(shared, id, node, worker, &mut **node.index, true).on_event(at_ns, event);
+    balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true).on_event(at_ns, event);
     schedule_wakeup(shared.setup, at_ns, node)
 }
 
@@ -43,12 +43,12 @@ pub fn on_response_fast(
 ) {
     let (id, node) = (response.node, nodes.get(response.node as usize));
     with_policy!(node.index, policy => {
-        balancer_step!(shared, id, node, worker, policy, false).on_single_response(response);
+        balancer_step!(shared, id, node, worker, policy, panic_mode: false).on_single_response(response);
     });
 }
 
 /// Processes the next request of node `id` on the fast path. Returns the time at which the attempt
-/// reaches its server [ns] and the attempt, or `None` if the request was rejected.
+/// reaches its server and the attempt, or `None` if the request was rejected.
 #[inline(always)]
 pub fn on_arrival_fast(
     shared: &Shared<'_>,
@@ -60,7 +60,7 @@ pub fn on_arrival_fast(
     let arrival = node.traffic.take();
     node.counters.arrive(shared.setup, arrival.at_ns);
     with_policy!(node.index, policy => {
-        balancer_step!(shared, id, node, worker, policy, false).on_single_arrival(arrival)
+        balancer_step!(shared, id, node, worker, policy, panic_mode: false).on_single_arrival(arrival)
     })
 }
 

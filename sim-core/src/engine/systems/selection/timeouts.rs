@@ -8,17 +8,25 @@ use crate::model::session::Session;
 use crate::node::requests::attempts::Attempt;
 use crate::policy::Policy;
 
+/// Whether an abandoned attempt counts against its server in outlier detection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blame {
+    /// The attempt counts as a failure of its server.
+    Server,
+    /// The attempt does not count.
+    None,
+}
+
 impl BalancerStep<'_, dyn Policy> {
-    /// Ends a request as timed out. If `is_blamed`, its open attempts count as failures of their
-    /// servers.
-    pub(super) fn time_out(&mut self, at_ns: Nanos, slot: u32, is_blamed: bool) {
+    /// Ends a request as timed out, and abandons its attempts.
+    pub(super) fn time_out(&mut self, at_ns: Nanos, slot: u32, blame: Blame) {
         if !self.in_flight.attempts.is_awaiting(slot) {
-            self.hold(slot, false);
+            self.end_backoff(slot);
         }
         while let Some(attempt) = self.in_flight.attempts.newest_awaited(slot) {
-            self.give_up(at_ns, slot, &attempt, None, is_blamed);
+            self.give_up(at_ns, slot, &attempt, None, blame);
         }
-        self.end_request(at_ns, slot, Outcome::TimedOut);
+        self.fail_request(at_ns, slot, Outcome::TimedOut);
         self.serve_waiting(at_ns);
     }
 
@@ -29,24 +37,20 @@ impl BalancerStep<'_, dyn Policy> {
         slot: u32,
         attempt: &Attempt,
         status: Option<Status>,
-        is_blamed: bool,
+        blame: Blame,
     ) {
-        self.health.give_up(
-            attempt.server,
-            [attempt.sent_ns, at_ns],
-            is_blamed,
-            self.view,
-        );
+        match blame {
+            Blame::Server => self.health.response(attempt.sent_ns, attempt.server, at_ns, None, self.view),
+            Blame::None => self.health.abandon(attempt.server, attempt.sent_ns),
+        }
         if let Some(connections) = &mut self.health.connections {
             let connection = self.in_flight.attempts.history(slot).request.connection;
             connections.give_up(connection, attempt.sent_ns);
         }
         self.end_attempt(at_ns, slot, attempt, status);
-        self.cancel(
-            at_ns,
-            attempt,
-            self.setup.workload.attempts.cancel_on_timeout,
-        );
+        if self.setup.workload.attempts.cancel_on_timeout {
+            self.cancel(at_ns, attempt);
+        }
     }
 
     /// Cancels the request of a server in the calling tier, unless it has already ended.
@@ -54,12 +58,12 @@ impl BalancerStep<'_, dyn Policy> {
     pub(super) fn hang_up(&mut self, at_ns: Nanos, caller: Session) {
         let callers = self.in_flight.callers.as_ref();
         if let Some(&slot) = callers.and_then(|callers| callers.get(&caller)) {
-            return self.time_out(at_ns, slot, false);
+            return self.time_out(at_ns, slot, Blame::None);
         }
         // The oldest request is usually canceled first, so this search is short.
         let waiting = &mut self.in_flight.waiting.requests;
-        let place = waiting.iter().position(|request| request.session == caller);
-        if let Some(request) = place.and_then(|place| waiting.remove(place)) {
+        let index = waiting.iter().position(|request| request.session == caller);
+        if let Some(request) = index.and_then(|index| waiting.remove(index)) {
             self.end(at_ns, &request, Outcome::TimedOut, None);
         }
     }

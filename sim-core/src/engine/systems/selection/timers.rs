@@ -6,8 +6,8 @@ use crate::node::requests::InFlight;
 use crate::policy::Policy;
 
 impl BalancerStep<'_, dyn Policy> {
-    /// The next time at which a timer expires, a waiting request times out, or a closed-loop client
-    /// sends [ns].
+    /// Returns the next time at which a timer expires, a waiting request times out, or a
+    /// closed-loop client sends a request.
     #[inline]
     pub(super) fn next_timer_ns(&self) -> Nanos {
         let InFlight {

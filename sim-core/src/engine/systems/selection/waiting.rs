@@ -2,8 +2,8 @@
 //!
 //! The node tries to send them on every boundary and after every response. The oldest goes to the
 //! server that the policy selects, provided that the view shows free capacity there. After
-//! [`MISSES`] selections without free capacity, all keep waiting. A server that recovers therefore
-//! gets only as much as it can serve (see also [`crate::node::health::pacing`]).
+//! [`MAX_FULL_SELECTIONS`] selections without free capacity, all keep waiting. A server that
+//! recovers therefore gets only as much as it can serve (see also [`crate::node::health::pacing`]).
 //!
 //! Without `on_no_server.queue`, requests wait only for one of the `max_connections`, and then
 //! proceed like new arrivals.
@@ -39,6 +39,7 @@ impl BalancerStep<'_, dyn Policy> {
         true
     }
 
+    /// Sends as many waiting requests as the servers and the connection limit allow.
     #[inline]
     pub(super) fn serve_waiting(&mut self, at_ns: Nanos) {
         if !self.in_flight.waiting.requests.is_empty() {
@@ -66,15 +67,15 @@ impl BalancerStep<'_, dyn Policy> {
             let chosen = connected.or_else(|| self.choose(at_ns, &request, None));
             let Some(server) = chosen else { return };
             let state = &self.view.states[server];
-            let room = u32::from(state.capacity).saturating_sub(self.view.load(state));
-            if room == 0 {
+            let free_slots = u32::from(state.capacity).saturating_sub(self.view.load(state));
+            if free_slots == 0 {
                 misses += 1;
                 continue;
             }
             self.in_flight.waiting.requests.pop_front();
             self.start_request(at_ns, &request, server);
             if let Some(pacing) = &mut self.health.pacing {
-                pacing.send(server, room, self.view);
+                pacing.send(server, free_slots, self.view);
             }
         }
     }
