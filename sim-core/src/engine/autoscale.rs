@@ -50,7 +50,13 @@ pub struct Autoscaler {
 /// The group has `servers` servers. Of these, `measured` have reported a utilization, and
 /// `busy_percent` is its sum in percent. Another `down` servers have no metrics because they are
 /// down, and the rest are too new.
-pub fn desired_servers(rules: &Autoscale, servers: u32, measured: u32, down: u32, busy_percent: u64) -> u32 {
+pub fn desired_servers(
+    rules: &Autoscale,
+    servers: u32,
+    measured: u32,
+    down: u32,
+    busy_percent: u64,
+) -> u32 {
     let target = u64::from(rules.target_percent);
     let Some(mean) = busy_percent.checked_div(measured.into()) else {
         return servers;
@@ -64,7 +70,8 @@ pub fn desired_servers(rules: &Autoscale, servers: u32, measured: u32, down: u32
         (busy_percent + 100 * u64::from(down), measured + down)
     };
     let (usage, counted) = (busy_percent / u64::from(counted), u64::from(counted));
-    let is_within_tolerance = usage.abs_diff(target) * 1_000_000 <= target * u64::from(rules.tolerance_ppm);
+    let is_within_tolerance =
+        usage.abs_diff(target) * 1_000_000 <= target * u64::from(rules.tolerance_ppm);
     if is_within_tolerance || scales_up != (usage > target) {
         return servers;
     }
@@ -96,7 +103,9 @@ impl Autoscaler {
     pub fn next_due(&self) -> u64 {
         self.scheduled
             .first_key_value()
-            .map_or(self.next_decision, |(&(quantum, _), _)| quantum.min(self.next_decision))
+            .map_or(self.next_decision, |(&(quantum, _), _)| {
+                quantum.min(self.next_decision)
+            })
     }
 
     /// Makes a scaling decision if one is due, and returns the server changes of `quantum`.
@@ -142,7 +151,13 @@ impl Autoscaler {
         // The busy time of a server that is fully utilized for one interval.
         let full_ns = self.interval * self.ticks.quantum_ns * Nanos::from(self.group.slots);
         let busy_percent = (100 * busy_ns / u128::from(full_ns)) as u64;
-        let desired = desired_servers(&self.group.rules, servers, measured.len() as u32, down.len() as u32, busy_percent);
+        let desired = desired_servers(
+            &self.group.rules,
+            servers,
+            measured.len() as u32,
+            down.len() as u32,
+            busy_percent,
+        );
         self.recommendations.push_back((quantum, desired));
         let Autoscale {
             up, down_after_ns, ..
@@ -270,7 +285,10 @@ mod tests {
             (10, 9, 1, 9 * 30, 7),
         ] {
             let actual = desired_servers(&rules, servers, measured, down, busy_percent);
-            assert_eq!(actual, expected, "{servers} {measured} {down} {busy_percent}");
+            assert_eq!(
+                actual, expected,
+                "{servers} {measured} {down} {busy_percent}"
+            );
         }
     }
 

@@ -42,7 +42,10 @@ pub fn add_node(
     }
     let [mut total, measured] = counters.counts;
     total.add(&measured);
-    assert!(total.is_conserved(), "arrivals do not match outcomes: {total:?}");
+    assert!(
+        total.is_conserved(),
+        "arrivals do not match outcomes: {total:?}"
+    );
     assert!(
         measured.is_conserved(),
         "measured arrivals do not match outcomes: {measured:?}"

@@ -12,7 +12,7 @@ use crate::base::ids::NodeId;
 use crate::base::time::Nanos;
 use crate::base::timing_wheel::Wheel;
 use crate::config::Scenario;
-use crate::messages::{Dispatches, Inbox, ServiceTimes};
+use crate::messages::{DispatchOutbox, Inbox, ServiceTimes};
 use crate::node::clients::Clients;
 use crate::node::counters::WorkerBuffers;
 use crate::server::heartbeats;
@@ -149,7 +149,7 @@ fn worker(scenario: &Scenario, setup: &Setup, shard_size: u32, keeps_log: bool) 
     let shards = setup.servers.div_ceil(shard_size) as usize;
     WorkerBuffers {
         log: keeps_log.then(Vec::new),
-        outbox: Dispatches {
+        outbox: DispatchOutbox {
             by_shard: vec![Wheel::new(horizon); shards],
             shard_size,
         },

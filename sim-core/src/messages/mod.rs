@@ -168,7 +168,7 @@ impl Response {
 
     /// Returns whether this is the response to a health check.
     #[inline]
-    pub const fn answers_check(&self) -> bool {
+    pub const fn is_health_check(&self) -> bool {
         self.request == HEALTH_CHECK
     }
 
@@ -274,14 +274,14 @@ pub enum Stage {
 
 /// The messages in transit from the nodes of one task to the servers.
 #[derive(Debug, Default)]
-pub struct Dispatches {
+pub struct DispatchOutbox {
     /// The messages for each server shard, by tick of arrival.
     pub by_shard: Vec<Wheel<Dispatch>>,
     /// The number of servers in each shard. The last shard may have fewer.
     pub shard_size: u32,
 }
 
-impl Dispatches {
+impl DispatchOutbox {
     /// Queues a message that arrives in `tick`.
     #[inline(always)]
     pub fn push(&mut self, tick: u64, dispatch: Dispatch) {
@@ -484,7 +484,8 @@ impl Responses {
         inbox.open(tick, Response::key, Response::precedes);
         if let Some(notes) = notes {
             let offset = |signal: &SignalMessage| signal.offset_ns << ticks.offset_shift;
-            let key = |signal: &SignalMessage| u64::from(signal.node) << 32 | u64::from(offset(signal));
+            let key =
+                |signal: &SignalMessage| u64::from(signal.node) << 32 | u64::from(offset(signal));
             notes.open(tick, key, |a, b| a.order() < b.order());
         }
         if let Some(ServiceTimes { mailbox, sorted }) = services {
@@ -496,7 +497,7 @@ impl Responses {
     /// Starts `tick` for the event loop, which reads responses with [`Self::peek`] and
     /// [`Self::pop`].
     #[inline]
-    pub fn open_for_single(&mut self, tick: u64) {
+    pub fn open_for_event_loop(&mut self, tick: u64) {
         self.inbox.pending.open(tick);
         self.services
             .iter_mut()
@@ -507,7 +508,8 @@ impl Responses {
     /// started.
     #[inline]
     pub fn first(&mut self) -> Option<&Response> {
-        let order = |response: &Response| u64::from(response.moment.0) << 32 | u64::from(response.attempt);
+        let order =
+            |response: &Response| u64::from(response.moment.0) << 32 | u64::from(response.attempt);
         self.inbox.pending.first(|a, b| order(a) < order(b))
     }
 
@@ -578,9 +580,13 @@ impl Responses {
     pub fn push_note(&mut self, ticks: &Ticks, at_ns: Nanos, signal: SignalMessage) {
         let (tick, offset_ns) = ticks.split(at_ns);
         if let Some(notes) = &mut self.notes {
-            notes
-                .pending
-                .push(tick, SignalMessage { offset_ns, ..signal });
+            notes.pending.push(
+                tick,
+                SignalMessage {
+                    offset_ns,
+                    ..signal
+                },
+            );
         }
     }
 
@@ -597,7 +603,7 @@ impl Responses {
     }
 
     /// Returns the load signals that reach `node` in the current tick, in order.
-    pub fn notes_to(&self, node: u32) -> &[SignalMessage] {
+    pub fn signals_for(&self, node: u32) -> &[SignalMessage] {
         self.notes.as_ref().map_or(&[], |notes| {
             to_node(notes.due.sorted(), node, |signal| signal.node)
         })
@@ -610,14 +616,18 @@ impl Responses {
 
     /// Calls `visit` with the receiving node of each response and signal of the current tick.
     #[inline]
-    pub fn for_receivers(&self, mut visit: impl FnMut(u32)) {
+    pub fn for_each_receiver(&self, mut visit: impl FnMut(u32)) {
         self.inbox
             .due
             .sorted()
             .iter()
             .for_each(|response| visit(response.node));
         if let Some(notes) = &self.notes {
-            notes.due.sorted().iter().for_each(|signal| visit(signal.node));
+            notes
+                .due
+                .sorted()
+                .iter()
+                .for_each(|signal| visit(signal.node));
         }
     }
 

@@ -48,7 +48,7 @@ struct Connection {
 
 /// Whether an attempt opens a new connection, and whether that costs a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Opening {
+pub enum ConnectionSetup {
     /// The attempt reuses an open connection.
     None,
     /// The attempt opens a connection at no cost. Either the scenario has no handshakes, or this is
@@ -127,20 +127,20 @@ impl Connections {
         connection: Option<u32>,
         server: ServerId,
         at_ns: Nanos,
-    ) -> Opening {
+    ) -> ConnectionSetup {
         let Some(ConnectionsConfig { max_age_ns, .. }) = self.config else {
             let idle = &mut self.idle[server.0 as usize];
             let opening = if *idle == 0 {
-                Opening::Paid
+                ConnectionSetup::Paid
             } else {
-                Opening::None
+                ConnectionSetup::None
             };
             *idle = idle.saturating_sub(1);
             return opening;
         };
         let closed = connection.filter(|connection| self.server(*connection, at_ns).is_none());
         let Some(closed) = closed.map(|closed| &mut self.all[closed as usize]) else {
-            return Opening::None;
+            return ConnectionSetup::None;
         };
         let expires_ns = max_age_ns.map_or(Nanos::MAX, |ns| at_ns.saturating_add(ns));
         let ends_ns = expires_ns.min(setup.plan.next_goodbye_ns(server.0, at_ns));
@@ -152,9 +152,9 @@ impl Connections {
             was_used: true,
         };
         if handshake_ns.is_some() {
-            Opening::Paid
+            ConnectionSetup::Paid
         } else {
-            Opening::Free
+            ConnectionSetup::Free
         }
     }
 
@@ -199,7 +199,7 @@ impl Connections {
     pub fn follow(&mut self, now: &Now<'_>, node: u32) {
         let reset_ns = now.ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
         for &(server, _) in &now.truth.changed {
-            if now.ends_connections(node, server) {
+            if now.resets_connections(node, server) {
                 self.end(server, reset_ns);
             }
         }
@@ -221,17 +221,24 @@ mod tests {
     fn losing_a_server_closes_only_the_connections_to_that_server() {
         let scenario = fleet("workload.connections = { per_node = 4 }");
         let setup = Setup::new(&scenario, 0, 0);
-        let mut connections = Connections::new(&setup, NodeId(0)).expect("connections are configured");
+        let mut connections =
+            Connections::new(&setup, NodeId(0)).expect("connections are configured");
         let [lost, other] = [ServerId(0), ServerId(1)];
         for (connection, server) in [(0, lost), (1, other), (2, lost)] {
             assert_ne!(
                 connections.send(&setup, Some(connection), server, 10),
-                Opening::None
+                ConnectionSetup::None
             );
         }
         connections.lose(lost);
-        assert_ne!(connections.send(&setup, Some(0), lost, 15), Opening::None);
-        assert_eq!(connections.send(&setup, Some(1), other, 15), Opening::None);
+        assert_ne!(
+            connections.send(&setup, Some(0), lost, 15),
+            ConnectionSetup::None
+        );
+        assert_eq!(
+            connections.send(&setup, Some(1), other, 15),
+            ConnectionSetup::None
+        );
         let servers = [0, 1, 2, 3].map(|connection| connections.server(connection, 15));
         assert_eq!(servers, [Some(lost), Some(other), None, None]);
     }

@@ -12,7 +12,7 @@ use crate::base::latency_table::{LatencyTable, bucket_of, highest_of};
 use crate::base::time::Nanos;
 use crate::config::TokenGoals;
 use crate::config::setup::Setup;
-use crate::messages::{Dispatches, Response};
+use crate::messages::{DispatchOutbox, Response};
 use crate::model::result::{Counts, KindResult, LoggedRequest, NodeResult, Outcome, RunResult};
 use crate::model::session::Session;
 
@@ -67,7 +67,7 @@ impl NodeCounters {
     }
 
     /// Assigns `outcome` to all requests that are still open, and returns their number.
-    pub fn end_all(&mut self, outcome: Outcome) -> u64 {
+    pub fn end_open_requests(&mut self, outcome: Outcome) -> u64 {
         let end = |counts: &mut Counts| {
             let open = counts.arrived - counts.by_outcome.iter().sum::<u64>();
             counts.by_outcome[outcome as usize] += open;
@@ -79,7 +79,7 @@ impl NodeCounters {
     /// Counts the outcome of a request. If the outcome has a latency, also records `latency_ns` in
     /// the histograms of `worker`.
     #[inline]
-    pub fn end_after(
+    pub fn record_completion(
         &mut self,
         latency_ns: Nanos,
         measured: bool,
@@ -115,20 +115,20 @@ pub struct WorkerBuffers {
     /// Scratch space for the servers that the policy wants to probe.
     pub asked: Vec<ServerId>,
     /// The token metrics of LLM requests.
-    pub tokens: TokenTimes,
+    pub tokens: TokenCounters,
     /// The metrics of each request kind.
     pub kinds: KindCounters,
     /// The number of request events in the current tick.
     pub events: u64,
     /// Whether a node has left work for the control schedule on the next quantum boundary.
-    pub has_news: bool,
+    pub needs_control_step: bool,
     /// The requests that have ended. `None` unless the caller asked for a request log.
     pub log: Option<Vec<LoggedRequest>>,
     /// In a multi-tier run, the calls that have ended and are not yet forwarded to the calling
     /// tier.
     pub ended: Vec<EndedCall>,
     /// The messages in transit to the servers.
-    pub outbox: Dispatches,
+    pub outbox: DispatchOutbox,
 }
 
 /// A call from another tier that has ended: its end time in nanoseconds, its caller and its
@@ -137,7 +137,7 @@ pub type EndedCall = (Nanos, Session, Outcome);
 
 /// The token metrics that one task contributes to a [`RunResult`].
 #[derive(Debug, Default)]
-pub struct TokenTimes {
+pub struct TokenCounters {
     /// The time to first token, for each request kind.
     first_token: Vec<LatencyTable>,
     token_gap: LatencyTable,
@@ -145,7 +145,7 @@ pub struct TokenTimes {
     late: u64,
 }
 
-impl TokenTimes {
+impl TokenCounters {
     /// Records a time to first token. For a request that received no token, `waited_ns` is the time
     /// until it timed out or the run ended.
     #[cold]
@@ -250,8 +250,10 @@ impl KindCounters {
 }
 
 /// Moves the [`WorkerBuffers::recent`] histograms of all tasks into the first one, and returns it.
-pub fn recent_of(workers: &mut [WorkerBuffers]) -> &mut RecentTable {
-    let (first, others) = workers.split_first_mut().expect("there is at least one task");
+pub fn merge_recent_latencies(workers: &mut [WorkerBuffers]) -> &mut RecentTable {
+    let (first, others) = workers
+        .split_first_mut()
+        .expect("there is at least one task");
     for worker in others {
         first.recent.take(&mut worker.recent);
     }

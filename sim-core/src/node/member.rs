@@ -46,18 +46,18 @@ pub struct PeerContext<'a> {
     /// The parameters of the run.
     pub setup: &'a Setup,
     /// Which nodes are actually up. It is used only to count false suspicions.
-    pub roster: &'a NodeStatuses,
+    pub statuses: &'a NodeStatuses,
     /// The current quantum.
     pub quantum: u64,
     /// The node's outgoing messages.
     pub outbox: &'a mut PeerOutbox,
     /// The node's counters.
-    pub meters: &'a mut NodeCounters,
+    pub counters: &'a mut NodeCounters,
 }
 
 impl Cluster {
     /// Creates the state of `node`, and starts the protocol if the node is up at time 0.
-    pub fn new(setup: &Setup, node: NodeId, roster: &NodeStatuses) -> Self {
+    pub fn new(setup: &Setup, node: NodeId, statuses: &NodeStatuses) -> Self {
         let protocol = setup.membership.is_some().then(|| {
             Box::new(Protocol {
                 membership: Membership::new(node.0, setup.nodes),
@@ -70,7 +70,7 @@ impl Cluster {
             })
         });
         let mut cluster = Self { protocol };
-        if roster.is_up(node.0) {
+        if statuses.is_up(node.0) {
             cluster.start(setup, 0, 0);
         }
         cluster
@@ -83,7 +83,10 @@ impl Cluster {
             return;
         };
         let Protocol {
-            membership, stream, out, ..
+            membership,
+            stream,
+            out,
+            ..
         } = &mut **protocol;
         membership.start(
             generation,
@@ -95,7 +98,8 @@ impl Cluster {
             },
         );
         protocol.due = protocol.membership.next_due(rules);
-        (protocol.is_leaving, protocol.is_new, protocol.first_contact) = (false, generation > 0, None);
+        (protocol.is_leaving, protocol.is_new, protocol.first_contact) =
+            (false, generation > 0, None);
     }
 
     /// Stops the protocol without notifying the other nodes, as in a crash.
@@ -115,7 +119,9 @@ impl Cluster {
 
     /// Handles a membership message from the node `from`.
     pub fn handle(&mut self, from: u32, message: &Message, context: &mut PeerContext<'_>) {
-        self.drive(context, |membership, turn| membership.handle(from, message, turn));
+        self.drive(context, |membership, turn| {
+            membership.handle(from, message, turn)
+        });
     }
 
     /// Announces a pending departure, or runs the protocol's timers that are due.
@@ -138,10 +144,10 @@ impl Cluster {
     ) {
         let PeerContext {
             setup,
-            roster,
+            statuses,
             quantum,
             outbox,
-            meters,
+            counters,
         } = context;
         let (Some(protocol), Some(rules)) = (&mut self.protocol, &setup.membership) else {
             return;
@@ -167,11 +173,11 @@ impl Cluster {
         *due = membership.next_due(rules);
         for (to, message) in out.messages.drain(..) {
             let transmission = Postage::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
-            meters.members.messages += transmission.packets;
-            meters.members.bytes += transmission.bytes;
+            counters.members.messages += transmission.packets;
+            counters.members.bytes += transmission.bytes;
             outbox.send(
                 setup,
-                meters,
+                counters,
                 *quantum,
                 to,
                 Payload::Membership(message),
@@ -180,16 +186,16 @@ impl Cluster {
         }
         for event in out.notices.drain(..) {
             match event {
-                Notice::Suspected(node) if roster.is_up(node) => {
-                    meters.members.false_suspicions += 1;
+                Notice::Suspected(node) if statuses.is_up(node) => {
+                    counters.members.false_suspicions += 1;
                 }
                 Notice::Suspected(node) => {
-                    meters
+                    counters
                         .suspicions
                         .push((node, *quantum * setup.ticks.quantum_ns));
                 }
                 Notice::Died(node) => {
-                    meters.members.false_deaths += u64::from(roster.is_up(node));
+                    counters.members.false_deaths += u64::from(statuses.is_up(node));
                 }
                 Notice::Joined(node) if std::mem::take(is_new) => *first_contact = Some(node),
                 Notice::Joined(_) => {}
@@ -208,19 +214,23 @@ impl Cluster {
     /// Returns the other nodes that this node considers alive, sorted. Returns `None` if the
     /// scenario has no membership protocol.
     pub fn peers(&self) -> Option<&[u32]> {
-        self.protocol.as_ref().map(|protocol| protocol.membership.others())
+        self.protocol
+            .as_ref()
+            .map(|protocol| protocol.membership.others())
     }
 
     /// Takes the first member that the node met after a restart. The node pulls the heartbeats that
     /// it missed from this member.
-    pub fn take_host(&mut self) -> Option<u32> {
-        self.protocol.as_mut().and_then(|protocol| protocol.first_contact.take())
+    pub fn take_first_contact(&mut self) -> Option<u32> {
+        self.protocol
+            .as_mut()
+            .and_then(|protocol| protocol.first_contact.take())
     }
 
     /// Returns whether this node considers `node` alive.
-    pub fn takes_for_live(&self, node: u32) -> bool {
+    pub fn considers_alive(&self, node: u32) -> bool {
         self.protocol
             .as_ref()
-            .is_none_or(|protocol| protocol.membership.takes_for_live(node))
+            .is_none_or(|protocol| protocol.membership.considers_alive(node))
     }
 }

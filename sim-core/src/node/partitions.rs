@@ -42,13 +42,14 @@ impl Links {
     }
 
     /// Returns whether no partition is active.
-    pub const fn are_whole(&self) -> bool {
+    pub const fn all_connected(&self) -> bool {
         self.active.is_empty()
     }
 
     fn is_blocked(&self, from: impl Fn(&Members) -> bool, to: impl Fn(&Members) -> bool) -> bool {
         let crosses = |partition: &Partition| {
-            (from(&partition.a) && to(&partition.b)) || (!partition.one_way && from(&partition.b) && to(&partition.a))
+            (from(&partition.a) && to(&partition.b))
+                || (!partition.one_way && from(&partition.b) && to(&partition.a))
         };
         self.active.iter().any(crosses)
     }

@@ -111,7 +111,7 @@ impl ActualState {
     }
 
     /// Returns whether `server` has been up continuously since the quantum `since`.
-    pub fn up_since(&self, server: ServerId, since: u32) -> bool {
+    pub fn is_up_since(&self, server: ServerId, since: u32) -> bool {
         self.servers[server.index()].was_up && self.since(server) <= since
     }
 

@@ -52,9 +52,14 @@ impl OpenSession {
                 .requests
                 .filter(|_| predates_run)
                 .map_or(0.0, |mean| 1.0 - mean.recip());
-            let earlier_requests = || libm::log(unit(mix(request.demand))) / libm::log(continue_probability);
-            let start_conversation = || Conversation::new(request.demand, (earlier_requests() as u32).into());
-            request.demand = self.conversation.get_or_insert_with(start_conversation).ask();
+            let earlier_requests =
+                || libm::log(unit(mix(request.demand))) / libm::log(continue_probability);
+            let start_conversation =
+                || Conversation::new(request.demand, (earlier_requests() as u32).into());
+            request.demand = self
+                .conversation
+                .get_or_insert_with(start_conversation)
+                .ask();
         }
         if config
             .requests
@@ -247,8 +252,8 @@ pub fn tell_clients<'a>(
 ) {
     let mut nodes: Vec<_> = nodes.collect();
     let numbered = (0..).zip(&mut nodes);
-    let visits =
-        numbered.flat_map(|(node, (state, _))| state.answered.drain(..).map(move |visit| (visit, node)));
+    let visits = numbered
+        .flat_map(|(node, (state, _))| state.answered.drain(..).map(move |visit| (visit, node)));
     let mut visits: Vec<(Visit, usize)> = visits.collect();
     visits.sort_unstable();
     for (visit, node) in visits {

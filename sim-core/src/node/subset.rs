@@ -87,7 +87,7 @@ pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
 }
 
 /// Returns whether a server joins or leaves in `quantum`.
-pub fn changes_on(setup: &Setup, quantum: u64) -> bool {
+pub fn list_changes_in(setup: &Setup, quantum: u64) -> bool {
     let changes = &setup.plan.servers;
     let from = changes.partition_point(|planned| planned.quantum < quantum);
     let mut due = changes[from..]

@@ -12,6 +12,7 @@ use crate::messages::attempt_result::AttemptResult;
 use crate::model::failure::FailureKind;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
+use crate::node::health::Blame;
 use crate::node::sessions::Visit;
 use crate::node::traffic::Arrival;
 use crate::policy::view::barred::Reasons;
@@ -410,9 +411,14 @@ impl Node<'_> {
         is_blamed: bool,
         events: &mut Events,
     ) {
-        let times_ns = [sent.at_ns, events.now_ns];
-        self.rules
-            .give_up(sent.server, times_ns, is_blamed, &mut self.view);
+        let blame = Blame::server_if(is_blamed);
+        self.rules.give_up(
+            sent.server,
+            sent.at_ns,
+            events.now_ns,
+            blame,
+            &mut self.view,
+        );
         let connection = self.request(name).connection;
         self.rules
             .connections

@@ -136,7 +136,7 @@ impl EventLoopFleet<'_> {
             }
             worker.outbox.by_shard[0].open(state.next_slot);
             servers.open(state.next_slot);
-            responses.open_for_single(state.next_slot);
+            responses.open_for_event_loop(state.next_slot);
             state.next_slot += 1;
         }
     }
@@ -186,7 +186,7 @@ impl EventLoopFleet<'_> {
                 if last_ns < end_ns {
                     break;
                 }
-                responses.open_for_single(state.next_slot);
+                responses.open_for_event_loop(state.next_slot);
                 state.next_slot += 1;
                 end_ns += setup.ticks.tick_ns;
             }

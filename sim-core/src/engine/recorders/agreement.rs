@@ -49,7 +49,7 @@ impl Agreement {
             let knows = |observer: u32| {
                 observer == node
                     || !statuses.is_up(observer)
-                    || nodes[observer as usize].takes_for_live(node) == is_here
+                    || nodes[observer as usize].considers_alive(node) == is_here
             };
             while *observer < setup.nodes && knows(*observer) {
                 *observer += 1;

@@ -56,7 +56,7 @@ fn fill_inbox(
     {
         inbox.extend_from_slice(block);
     }
-    if !links.are_whole() {
+    if !links.all_connected() {
         inbox.retain(|message| {
             let is_blocked = links.cut_to_server(message.node, message.server);
             *cut_off += u64::from(is_blocked && message.is_attempt());

@@ -60,7 +60,8 @@ pub fn failover(
             Destination::Here => traffic[node as usize].hand(node, arrival),
             Destination::At(other) => traffic[other as usize].hand(node, arrival),
             destination => {
-                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, destination);
+                let outcome =
+                    count_failure(setup, &mut counters[node as usize], at_ns, destination);
                 let demand = setup.demand_of(demand, key, session, None);
                 worker
                     .kinds
@@ -115,7 +116,8 @@ fn move_clients(
             }
             destination => {
                 clients.think(client, at_ns);
-                let outcome = count_failure(setup, &mut counters[node as usize], at_ns, destination);
+                let outcome =
+                    count_failure(setup, &mut counters[node as usize], at_ns, destination);
                 // The client has not drawn a demand, so the time stands in for the random bits.
                 kinds.record(setup, (at_ns, Some(client)), at_ns..at_ns, outcome);
             }

@@ -76,10 +76,10 @@ pub fn exchange_messages(
         let (id, (view, index, state, cluster, inbox, outbox, counters)) = (id as u32, node);
         let context = &mut PeerContext {
             setup,
-            roster: statuses,
+            statuses,
             quantum,
             outbox,
-            meters: counters,
+            counters,
         };
         if statuses.is_up(id) {
             while let Some((from, payload)) = inbox.take(quantum) {
@@ -152,7 +152,7 @@ fn start_exchanges(
     cluster: &mut Cluster,
 ) {
     let PeerContext { setup, quantum, .. } = *context;
-    let joined_through = cluster.take_host();
+    let joined_through = cluster.take_first_contact();
     let Some(config) = &setup.gossip else { return };
     if let Some(peer) = joined_through {
         send(
@@ -180,13 +180,13 @@ fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: 
         setup,
         quantum,
         outbox,
-        meters,
+        counters,
         ..
     } = context;
     let transmission = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
     outbox.send(
         setup,
-        meters,
+        counters,
         *quantum,
         to,
         Payload::Gossip(message),

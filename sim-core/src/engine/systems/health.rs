@@ -4,7 +4,7 @@
 //! requests.
 
 use super::prelude::*;
-use crate::messages::{Dispatch, Dispatches};
+use crate::messages::{Dispatch, DispatchOutbox};
 use crate::node::health::track::Now;
 
 /// Runs the health monitor of each node that has new information or an expired timer. Parallel over
@@ -119,7 +119,7 @@ fn publish(
     view: &mut View,
     index: &mut SelectionIndex,
     gossip: &mut GossipState,
-    outbox: &mut Dispatches,
+    outbox: &mut DispatchOutbox,
 ) {
     for server in health.freed.drain(..) {
         index.on_report(server, &view.announce(server));

@@ -64,7 +64,7 @@ pub fn merge_heartbeats(
         .any(|shard| !shard.to_all.due.is_empty() || !shard.to_one.due.is_empty());
     // Nodes normally read the broadcasts in place. They need a copy to filter or sort them.
     let copies_broadcasts =
-        !setup.plan.reports.is_empty() || setup.reports.trust.is_some() || !links.are_whole();
+        !setup.plan.reports.is_empty() || setup.reports.trust.is_some() || !links.all_connected();
 
     let tasks = if has_heartbeats {
         parallelism.node_tasks()
@@ -104,7 +104,7 @@ pub fn merge_heartbeats(
                 counters.reports += reports.len() as u64;
             }
         });
-        gossip.note_heard(&view.versions);
+        gossip.log_merged(&view.versions);
     });
     name_service::next_due(setup, clock.quantum).unwrap_or(NEVER)
 }

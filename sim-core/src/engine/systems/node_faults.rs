@@ -114,7 +114,7 @@ pub fn update_subsets(
         &mut [NextWakeup],
     ),
 ) {
-    if setup.subset.is_none() || !subset::changes_on(setup, quantum) {
+    if setup.subset.is_none() || !subset::list_changes_in(setup, quantum) {
         return;
     }
     for_each_row(1, nodes, |_, (view, health, gossip, wakeup)| {
@@ -171,7 +171,7 @@ fn lose_requests(
             .sum();
         let awaited = if health.is_running { awaited } else { 0 };
         assert_eq!(
-            counters.end_all(Outcome::Lost),
+            counters.end_open_requests(Outcome::Lost),
             awaited,
             "the node's open requests do not match the counts in its view"
         );

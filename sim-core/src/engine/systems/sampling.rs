@@ -5,7 +5,7 @@ use crate::base::ids::ServerId;
 use crate::engine::collect::requests_in_transit;
 use crate::engine::event_loop::EventLoop;
 use crate::engine::recorders::NodeSample;
-use crate::node::counters::recent_of;
+use crate::node::counters::merge_recent_latencies;
 use crate::server::Snapshot;
 
 /// Records what is due: the busiest server's share of a heartbeat interval, the convergence of
@@ -95,7 +95,7 @@ pub(in crate::engine) fn record_samples(
         let frame = frames.record(
             setup,
             now_ns,
-            recent_of(workers),
+            merge_recent_latencies(workers),
             shards,
             nodes,
             &in_transit,
@@ -121,7 +121,7 @@ pub(in crate::engine) fn record_samples(
             &servers,
             &nodes,
             statuses,
-            recent_of(workers),
+            merge_recent_latencies(workers),
         );
         if now_ns >= setup.window_start_ns {
             recorders.consistency.watch(setup, quantum, known_version);

@@ -26,7 +26,7 @@ pub struct ChangeLog {
     compact_at: usize,
     /// The cached result of [`ChangeLog::snapshot`], and the last LSN at the time when it was
     /// built.
-    all: Option<(Arc<[Report]>, u64)>,
+    cached_snapshot: Option<(Arc<[Report]>, u64)>,
 }
 
 /// One heartbeat in a [`ChangeLog`].
@@ -87,16 +87,16 @@ impl ChangeLog {
     }
 
     /// Returns all live heartbeats. Messages share one copy until the log or the view changes.
-    pub fn all(&mut self, versions: &ByServer<u32>) -> Arc<[Report]> {
+    pub fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Report]> {
         let is_current = |(all, last): &&(Arc<[Report]>, u64)| {
             *last == self.last && all.iter().all(|report| is_live(report, versions))
         };
-        if let Some((all, _)) = self.all.as_ref().filter(is_current) {
+        if let Some((all, _)) = self.cached_snapshot.as_ref().filter(is_current) {
             return all.clone();
         }
         let (reports, last) = self.collect(0, versions, usize::MAX, |entry| Some(entry.report));
         let all: Arc<[Report]> = reports.into();
-        self.all = Some((all.clone(), last));
+        self.cached_snapshot = Some((all.clone(), last));
         all
     }
 }

@@ -208,7 +208,7 @@ impl GossipState {
     }
 
     /// Moves the heartbeats in [`Self::unlogged`] to the log. `versions` are those of the view.
-    pub fn note_heard(&mut self, versions: &ByServer<u32>) {
+    pub fn log_merged(&mut self, versions: &ByServer<u32>) {
         // The log must not depend on the order of merging.
         self.heard
             .sort_unstable_by_key(|report| (report.server, report.version));
@@ -231,7 +231,7 @@ impl GossipState {
             (GossipPayload::Full, mode) => {
                 let asks = mode == GossipMode::PushPull;
                 Message::Full {
-                    reports: self.log.all(versions),
+                    reports: self.log.snapshot(versions),
                     asks,
                 }
             }
@@ -308,7 +308,7 @@ impl GossipState {
                 Some(Message::Ack(Box::new(delta), Box::new(digest)))
             }
             Message::AskAll | Message::Full { asks: true, .. } => Some(Message::Full {
-                reports: self.log.all(versions),
+                reports: self.log.snapshot(versions),
                 asks: false,
             }),
             Message::Delta(_) | Message::Full { asks: false, .. } => None,
@@ -340,9 +340,12 @@ impl GossipState {
     fn digest(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Digest {
         let state = self.peers.get(&peer).copied().unwrap_or_default();
         let limit = entries_per_packet(config, DIGEST_BYTES, DIGEST_ENTRY_BYTES);
-        let (mut listed, listed_to) = self.log.collect(state.advertised, versions, limit, |entry| {
-            (entry.from != Some(peer)).then_some((entry.report.server, entry.report.version))
-        });
+        let (mut listed, listed_to) =
+            self.log
+                .collect(state.advertised, versions, limit, |entry| {
+                    (entry.from != Some(peer))
+                        .then_some((entry.report.server, entry.report.version))
+                });
         listed.sort_unstable();
         Digest {
             incarnation: self.incarnation,
@@ -390,5 +393,6 @@ impl GossipState {
 
 /// Returns how many entries fit into one packet, but at least one.
 fn entries_per_packet(config: &GossipConfig, fixed_bytes: u64, entry_bytes: u64) -> usize {
-    (u64::from(config.mtu_bytes).saturating_sub(HEADER_BYTES + fixed_bytes) / entry_bytes).max(1) as usize
+    (u64::from(config.mtu_bytes).saturating_sub(HEADER_BYTES + fixed_bytes) / entry_bytes).max(1)
+        as usize
 }

@@ -74,7 +74,11 @@ impl Rounds {
         let mut drawn = Vec::with_capacity(count as usize);
         for last in bound - count..bound {
             let candidate = self.stream.random_range(0..=last);
-            drawn.push(if drawn.contains(&candidate) { last } else { candidate });
+            drawn.push(if drawn.contains(&candidate) {
+                last
+            } else {
+                candidate
+            });
         }
         drawn
     }

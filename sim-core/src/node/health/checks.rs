@@ -181,7 +181,7 @@ impl Checks {
 
     /// Records that outlier detection has marked a server as down. The server must pass its checks
     /// to return, as if it had failed them.
-    pub fn take_out(&mut self, server: ServerId, at_ns: Nanos) {
+    pub fn mark_down(&mut self, server: ServerId, at_ns: Nanos) {
         self.servers[server.index()].streak = 0;
         self.marked_down.push((server, at_ns));
     }
@@ -240,7 +240,7 @@ impl Checks {
 
     /// Schedules the loss of the connection to a server that crashes in `quantum`, one network
     /// delay later. This matters only with [`NextCheck::Reconnect`].
-    pub fn lose_soon(&mut self, setup: &Setup, server: ServerId, quantum: u64) {
+    pub fn on_server_crash(&mut self, setup: &Setup, server: ServerId, quantum: u64) {
         if let NextCheck::Reconnect(_) = self.config.next {
             let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
             let reset_ns = quantum * setup.ticks.quantum_ns + delay_ns;
@@ -255,7 +255,7 @@ impl Checks {
 
     /// Takes the results since the last control step, including timeouts, sorted by server. Call it
     /// before [`Self::send_due`] in each control step.
-    pub fn take_ended(&mut self, setup: &Setup, quantum: u64) -> Vec<Ended> {
+    pub fn take_results(&mut self, setup: &Setup, quantum: u64) -> Vec<Ended> {
         for (server, at_ns) in std::mem::take(&mut self.marked_down) {
             let ServerCheckState {
                 in_flight, due_ns, ..
@@ -298,7 +298,13 @@ impl Checks {
 
     /// Counts a result and schedules the next check. `is_down` says whether the checks currently
     /// mark the server as down. Returns the new value of `is_down` if it changes.
-    pub fn count(&mut self, setup: &Setup, quantum: u64, ended: &Ended, is_down: bool) -> Option<bool> {
+    pub fn count(
+        &mut self,
+        setup: &Setup,
+        quantum: u64,
+        ended: &Ended,
+        is_down: bool,
+    ) -> Option<bool> {
         let Ended {
             server,
             number,
@@ -382,12 +388,15 @@ impl Checks {
         {
             match kind {
                 CheckTimerKind::StartRound => {
-                    let is_in_round = |&server: &u32| is_down(ServerId(server)) == Some(target == FAILED_ROUND);
+                    let is_in_round =
+                        |&server: &u32| is_down(ServerId(server)) == Some(target == FAILED_ROUND);
                     let remaining = (0..setup.servers).rev().filter(is_in_round).collect();
                     self.rounds[target as usize].remaining = remaining;
                     self.continue_round(setup, quantum, target, &is_down);
                 }
-                CheckTimerKind::ContinueRound => self.continue_round(setup, quantum, target, &is_down),
+                CheckTimerKind::ContinueRound => {
+                    self.continue_round(setup, quantum, target, &is_down)
+                }
                 CheckTimerKind::Timeout | CheckTimerKind::ConnectionReset => {}
                 CheckTimerKind::Send => {
                     let (server, state) = (ServerId(target), &self.servers[target as usize]);
@@ -446,8 +455,10 @@ impl Checks {
             target: server.0,
             number,
         };
-        self.timers
-            .push(setup.ticks.quantum_from(deadline_ns).max(quantum + 1), timer);
+        self.timers.push(
+            setup.ticks.quantum_from(deadline_ns).max(quantum + 1),
+            timer,
+        );
         let arrival_ns = sent_ns + setup.to_server_ns(self.node, server.0, &mut self.stream);
         let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
         let check = Dispatch::new(0, self.node, server.0, number, Message::Check(delay_ns));
@@ -456,7 +467,7 @@ impl Checks {
 
     /// Schedules an early check of a newly added server. Returns whether the server counts as down
     /// until it passes a check.
-    pub fn welcome(&mut self, setup: &Setup, server: ServerId, quantum: u64) -> bool {
+    pub fn on_server_added(&mut self, setup: &Setup, server: ServerId, quantum: u64) -> bool {
         let state = &mut self.servers[server.index()];
         (state.is_new, state.streak) = (true, 0);
         if state.in_flight == 0 && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::Beat)
@@ -509,7 +520,7 @@ mod tests {
             let config = setup.health.health_checks.expect("given");
             let mut checks = Checks::new(&setup, &config, NodeId(0));
             let server = ServerId(0);
-            let mut is_down = is_new && checks.welcome(&setup, server, 0);
+            let mut is_down = is_new && checks.on_server_added(&setup, server, 0);
             let apply = |result| {
                 let status = match result {
                     '+' => Some(Status::Ok),
@@ -526,7 +537,7 @@ mod tests {
                 if is_down { 'o' } else { 'i' }
             };
             assert_eq!(
-                results.chars().map(see).collect::<String>(),
+                results.chars().map(apply).collect::<String>(),
                 expected,
                 "{settings}"
             );

@@ -18,7 +18,7 @@ use crate::config::{EjectionCap, EjectionEnd, OutlierEjection};
 
 /// The outlier detection state of one node.
 #[derive(Clone, Debug)]
-pub struct Ejections {
+pub struct OutlierDetector {
     config: OutlierEjection,
     stream: Stream,
     servers: Vec<ServerRecord>,
@@ -64,7 +64,7 @@ pub struct Decision {
     pub ejected: Vec<ServerId>,
 }
 
-impl Ejections {
+impl OutlierDetector {
     /// Creates a detector whose first sweep is at a random time within one interval.
     pub fn new(setup: &Setup, config: &OutlierEjection, mut stream: Stream) -> Self {
         let phase = stream.random::<f64>();
@@ -162,16 +162,19 @@ impl Ejections {
     }
 
     /// Returns whether only health checks can end an ejection.
-    pub fn end_by_checks(&self) -> bool {
+    pub fn ends_by_checks(&self) -> bool {
         self.config.ends == EjectionEnd::Checks
     }
 
     fn mark_ejected(&mut self, server: ServerId, at_ns: Nanos) {
         self.ejected.insert(server.0);
-        let expires = !self.end_by_checks();
+        let expires = !self.ends_by_checks();
         let record = &mut self.servers[server.index()];
         record.until_ns = if expires {
-            at_ns + self.config.length_ns(record.ejection_count, &mut self.stream)
+            at_ns
+                + self
+                    .config
+                    .length_ns(record.ejection_count, &mut self.stream)
         } else {
             Nanos::MAX
         };
@@ -213,9 +216,13 @@ impl Ejections {
             } = self.servers[*server as usize];
             until_ns <= now_ns && trial == Trial::None
         };
-        decision
-            .readmitted
-            .extend(self.ejected.iter().copied().filter(has_expired).map(ServerId));
+        decision.readmitted.extend(
+            self.ejected
+                .iter()
+                .copied()
+                .filter(has_expired)
+                .map(ServerId),
+        );
         if self.config.ends == EjectionEnd::Trial {
             for server in &decision.readmitted {
                 self.servers[server.index()].trial = Trial::Open;
@@ -262,9 +269,11 @@ impl Ejections {
                 .map(ServerId)
                 .zip(&self.servers)
                 .filter(|(server, record)| {
-                    !self.ejected.contains(&server.0) && record.successes + record.failures >= min_requests
+                    !self.ejected.contains(&server.0)
+                        && record.successes + record.failures >= min_requests
                 });
-            let rate = |r: &ServerRecord| f64::from(r.successes) / f64::from(r.successes + r.failures);
+            let rate =
+                |r: &ServerRecord| f64::from(r.successes) / f64::from(r.successes + r.failures);
             let rates: Vec<_> = counted
                 .map(|(server, record)| (server, rate(record)))
                 .collect();
@@ -312,7 +321,7 @@ mod tests {
     use crate::tests::fleet;
 
     /// Returns a detector for ten servers that sweeps every 100 ns.
-    fn detector(settings: &str) -> Ejections {
+    fn detector(settings: &str) -> OutlierDetector {
         let text = format!(
             "outlier_ejection = {{ success_rate = {{ min_requests = 10 }}, max_ejected = 0.2 }}\n{settings}"
         );
@@ -327,14 +336,14 @@ mod tests {
             crate::base::rng::Purpose::Policy,
             crate::base::ids::NodeId(0),
         );
-        Ejections {
+        OutlierDetector {
             next_sweep_ns: 100,
-            ..Ejections::new(&setup, &config, stream)
+            ..OutlierDetector::new(&setup, &config, stream)
         }
     }
 
     /// Reports five consecutive failures, and returns whether the server was ejected.
-    fn fail(detector: &mut Ejections, server: u32, at_ns: Nanos, known: u32) -> bool {
+    fn fail(detector: &mut OutlierDetector, server: u32, at_ns: Nanos, known: u32) -> bool {
         let count = |_| detector.count(ServerId(server), false, at_ns, at_ns, known);
         (0..5).filter_map(count).any(|out| out)
     }

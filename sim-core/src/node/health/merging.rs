@@ -9,7 +9,7 @@ use crate::policy::view::barred::Reasons;
 
 /// The health changes that a node has decided but not yet applied to its view.
 #[derive(Clone, Debug)]
-pub struct Merging {
+pub struct UpdateBatcher {
     window_ns: Nanos,
     /// When the last batch was applied.
     flushed_ns: Option<Nanos>,
@@ -19,7 +19,7 @@ pub struct Merging {
     pending: BTreeMap<u32, Reasons>,
 }
 
-impl Merging {
+impl UpdateBatcher {
     /// Creates an empty batcher with a merge window of `window_ns`.
     pub const fn new(window_ns: Nanos) -> Self {
         Self {
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn changes_soon_after_a_batch_are_applied_together() {
-        let mut batcher = Merging::new(100);
+        let mut batcher = UpdateBatcher::new(100);
         let mut applied = Vec::new();
         for now_ns in 0..400 {
             if [5, 30, 60, 250].contains(&now_ns) {

@@ -12,4 +12,4 @@ pub mod rules;
 pub mod slow_start;
 pub mod track;
 
-pub use rules::HealthRules;
+pub use rules::{Blame, HealthRules};

@@ -23,16 +23,16 @@ pub const MISSES: u32 = 4;
 pub struct Pacing {
     nodes: u32,
     shares: BTreeMap<u32, Allowance>,
-    }
+}
 
-    /// What remains of a node's share of one server's free capacity.
-    #[derive(Clone, Copy, Debug)]
-    struct Allowance {
-        /// The version of the heartbeat that reported the free capacity.
-        version: u32,
-        /// The number of requests that the node may still send.
-        remaining: u32,
-    }
+/// What remains of a node's share of one server's free capacity.
+#[derive(Clone, Copy, Debug)]
+struct Allowance {
+    /// The version of the heartbeat that reported the free capacity.
+    version: u32,
+    /// The number of requests that the node may still send.
+    remaining: u32,
+}
 
 impl Pacing {
     /// Creates the state of a node that has not sent any queued request.
@@ -52,7 +52,8 @@ impl Pacing {
             _ => free_slots.div_ceil(self.nodes),
         };
         let remaining = remaining.saturating_sub(1);
-        self.shares.insert(server.0, Allowance { version, remaining });
+        self.shares
+            .insert(server.0, Allowance { version, remaining });
         if remaining == 0 {
             view.mark_full(server);
         }
@@ -61,7 +62,10 @@ impl Pacing {
     /// Allows one more request after a response from a server whose share is used up. A view that
     /// counts the node's own requests needs no such correction.
     pub fn release(&self, server: ServerId, view: &mut View) {
-        let is_spent = self.shares.get(&server.0).is_some_and(|share| share.version == view.versions[server] && share.remaining == 0);
+        let is_spent = self
+            .shares
+            .get(&server.0)
+            .is_some_and(|share| share.version == view.versions[server] && share.remaining == 0);
         if !view.own_sends && is_spent {
             view.count_room(server);
         }

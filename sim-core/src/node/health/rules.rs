@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use bevy_ecs::prelude::Component;
 
 use super::checks::{Checks, Ended};
-use super::ejection::Ejections;
-use super::merging::Merging;
+use super::ejection::OutlierDetector;
+use super::merging::UpdateBatcher;
 use super::pacing::Pacing;
 use super::slow_start::SlowStarts;
 use super::track::{DetectionTracker, Now};
@@ -22,7 +22,7 @@ use crate::config::fault_schedule::Planned;
 use crate::config::setup::Setup;
 use crate::messages::Status;
 use crate::model::result::{DetectionTimes, NodeResult};
-use crate::node::connections::{Connections, Opening};
+use crate::node::connections::{ConnectionSetup, Connections};
 use crate::node::name_service;
 use crate::node::subset::{self, Subset};
 use crate::policy::view::barred::Reasons;
@@ -32,9 +32,25 @@ use crate::policy::view::{self, View};
 /// The exclusion reasons that the node derives itself. Panic mode ignores them.
 const HEALTH_REASONS: Reasons = Reasons::CHECKS_FAILED.with(Reasons::EJECTED);
 
+/// Whether an abandoned attempt counts against its server in outlier detection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// The attempt counts as a failure of its server.
+    Server,
+    /// The attempt does not count.
+    None,
+}
+
+impl Blame {
+    /// Returns [`Blame::Server`] if `condition` holds, and otherwise [`Blame::None`].
+    pub const fn server_if(condition: bool) -> Self {
+        if condition { Self::Server } else { Self::None }
+    }
+}
+
 /// What health checks or outlier detection have concluded about a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum ServerHealth {
     Healthy,
     Unhealthy,
 }
@@ -46,12 +62,12 @@ pub struct HealthRules {
     pub node: u32,
     /// Active health checks.
     pub checks: Option<Checks>,
-    detector: Option<Ejections>,
+    detector: Option<OutlierDetector>,
     /// The slow starts of servers that have recently become available.
     pub warming: Option<SlowStarts>,
     /// The limits on sending queued requests to recovered servers.
     pub pacing: Option<Pacing>,
-    batcher: Option<Merging>,
+    batcher: Option<UpdateBatcher>,
     /// The servers that have left, each preceded by the quantum in which the view drops it.
     tombstones: BTreeSet<(u64, u32)>,
     /// Measures how quickly and how accurately the node detects failures.
@@ -105,18 +121,22 @@ impl HealthRules {
         let detector = health
             .outlier_ejection
             .as_ref()
-            .map(|e| Ejections::new(setup, e, stream()));
+            .map(|e| OutlierDetector::new(setup, e, stream()));
         let slow_start = health.discovery.slow_start.as_ref();
         let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
         let can_exclude = checks.is_some() || detector.is_some();
         Self {
             node: node.0,
-            panic_threshold: if can_exclude { health.panic_threshold } else { 0.0 },
+            panic_threshold: if can_exclude {
+                health.panic_threshold
+            } else {
+                0.0
+            },
             checks,
             detector,
             warming: slow_start.map(|slow_start| SlowStarts::new(setup, slow_start, node)),
             pacing: is_paced.then(|| Pacing::new(setup)),
-            batcher: health.discovery.merge_window_ns.map(Merging::new),
+            batcher: health.discovery.merge_window_ns.map(UpdateBatcher::new),
             subset: Subset::new(setup, node),
             connections: Connections::new(setup, node),
             is_running: true,
@@ -156,7 +176,7 @@ impl HealthRules {
         // This chain of `min` calls is ten times as fast as an iterator over an array.
         let or_never = |due: Option<u64>| due.unwrap_or(u64::MAX);
         let due = or_never(self.unsettled.then_some(quantum + 1))
-            .min(or_never(self.track.look_due))
+            .min(or_never(self.track.next_timeout))
             .min(or_never(
                 client_errors(setup)
                     .iter()
@@ -168,11 +188,11 @@ impl HealthRules {
                     .as_ref()
                     .and_then(|checks| checks.next_due(quantum)),
             ))
-            .min(or_never(self.tombstones.first().map(|&(quantum, _)| quantum)))
             .min(or_never(
-                self.detector
-                    .as_ref()
-                    .map(|detector| detector.due(setup)),
+                self.tombstones.first().map(|&(quantum, _)| quantum),
+            ))
+            .min(or_never(
+                self.detector.as_ref().map(|detector| detector.due(setup)),
             ))
             .min(or_never(self.batcher.as_ref().and_then(|batcher| {
                 batcher
@@ -219,7 +239,7 @@ impl HealthRules {
     }
 
     /// Returns whether the request path has left work for the next control step.
-    pub fn has_news(&self) -> bool {
+    pub fn needs_control_step(&self) -> bool {
         self.unsettled || self.checks.as_ref().is_some_and(Checks::has_ended)
     }
 
@@ -237,7 +257,7 @@ impl HealthRules {
             .checks
             .as_mut()
             .filter(|_| before.has(Reasons::UNKNOWN))
-            && checks.welcome(now.setup, server, now.quantum)
+            && checks.on_server_added(now.setup, server, now.quantum)
         {
             view.bar(server, Reasons::CHECKS_FAILED);
         }
@@ -258,7 +278,7 @@ impl HealthRules {
         let starts = self
             .warming
             .as_ref()
-            .filter(|warming| warming.are_under_way(now_ns))?;
+            .filter(|warming| warming.is_active(now_ns))?;
         Some(starts)
     }
 
@@ -278,8 +298,15 @@ impl HealthRules {
     }
 
     /// Adds or removes one of the `HEALTH_REASONS`, either immediately or with the next batch.
-    fn update_exclusion(&mut self, view: &mut View, server: ServerId, reason: Reasons, verdict: Verdict, at_ns: Nanos) {
-        let is_out = verdict == Verdict::Unhealthy;
+    fn update_exclusion(
+        &mut self,
+        view: &mut View,
+        server: ServerId,
+        reason: Reasons,
+        health: ServerHealth,
+        at_ns: Nanos,
+    ) {
+        let is_out = health == ServerHealth::Unhealthy;
         if let Some(batcher) = &mut self.batcher {
             let reasons = batcher
                 .pending(server)
@@ -329,8 +356,8 @@ impl HealthRules {
             return;
         };
         for &(server, up) in &now.truth.changed {
-            if !up && !now.truth.is_leaving(server) && now.ends_connections(self.node, server) {
-                checks.lose_soon(now.setup, server, now.quantum);
+            if !up && !now.truth.is_leaving(server) && now.resets_connections(self.node, server) {
+                checks.on_server_crash(now.setup, server, now.quantum);
             }
         }
     }
@@ -340,7 +367,7 @@ impl HealthRules {
         let Some(checks) = &mut self.checks else {
             return;
         };
-        for ended in checks.take_ended(now.setup, now.quantum) {
+        for ended in checks.take_results(now.setup, now.quantum) {
             self.on_check_result(now, &ended, view);
         }
         let Some(checks) = &mut self.checks else {
@@ -362,7 +389,9 @@ impl HealthRules {
             .batcher
             .as_ref()
             .and_then(|batcher| batcher.pending(server));
-        let is_out = pending.unwrap_or(before.reasons).has(Reasons::CHECKS_FAILED);
+        let is_out = pending
+            .unwrap_or(before.reasons)
+            .has(Reasons::CHECKS_FAILED);
         let ends_ejections = now
             .setup
             .health
@@ -371,9 +400,18 @@ impl HealthRules {
         let detector = self
             .detector
             .as_mut()
-            .filter(|detector| !detector.end_by_checks());
-        if ended.passed() && ends_ejections && detector.is_some_and(|detector| detector.release(server)) {
-            self.update_exclusion(view, server, Reasons::EJECTED, Verdict::Healthy, now.ns());
+            .filter(|detector| !detector.ends_by_checks());
+        if ended.passed()
+            && ends_ejections
+            && detector.is_some_and(|detector| detector.release(server))
+        {
+            self.update_exclusion(
+                view,
+                server,
+                Reasons::EJECTED,
+                ServerHealth::Healthy,
+                now.ns(),
+            );
         }
         let Some(checks) = &mut self.checks else {
             return;
@@ -382,13 +420,20 @@ impl HealthRules {
         let Some(is_out) = change.filter(|_| !before.reasons.has(Reasons::UNUSABLE)) else {
             return;
         };
-        if let Some(detector) = self.detector.as_mut().filter(|detector| detector.end_by_checks())
+        if let Some(detector) = self
+            .detector
+            .as_mut()
+            .filter(|detector| detector.ends_by_checks())
             && !is_out
         {
             detector.release(server);
         }
-        let verdict = if is_out { Verdict::Unhealthy } else { Verdict::Healthy };
-        self.update_exclusion(view, server, Reasons::CHECKS_FAILED, verdict, now.ns());
+        let health = if is_out {
+            ServerHealth::Unhealthy
+        } else {
+            ServerHealth::Healthy
+        };
+        self.update_exclusion(view, server, Reasons::CHECKS_FAILED, health, now.ns());
         self.track.review(now, &before, view);
     }
 
@@ -414,8 +459,8 @@ impl HealthRules {
             return false;
         };
         let opening = connections.send(setup, connection, server, at_ns);
-        counters.connections += u64::from(opening != Opening::None);
-        opening == Opening::Paid
+        counters.connections += u64::from(opening != ConnectionSetup::None);
+        opening == ConnectionSetup::Paid
     }
 
     /// Records that an attempt was sent. If it is the trial of an ejected server, excludes the
@@ -437,19 +482,18 @@ impl HealthRules {
         }
     }
 
-    /// Records that the node has stopped waiting for an attempt. If `is_blamed`, the attempt counts
-    /// as a failure of its server.
+    /// Records that the node has stopped waiting for an attempt.
     pub fn give_up(
         &mut self,
         server: ServerId,
-        [sent_ns, at_ns]: [Nanos; 2],
-        is_blamed: bool,
+        sent_ns: Nanos,
+        at_ns: Nanos,
+        blame: Blame,
         view: &mut View,
     ) {
-        if is_blamed {
-            self.response(sent_ns, server, at_ns, None, view);
-        } else {
-            self.abandon(server, sent_ns);
+        match blame {
+            Blame::Server => self.response(sent_ns, server, at_ns, None, view),
+            Blame::None => self.abandon(server, sent_ns),
         }
     }
 
@@ -474,13 +518,19 @@ impl HealthRules {
 
     /// Ends expired ejections and ejects servers with a low success rate, if that is due.
     fn sweep_outliers(&mut self, now: &Now<'_>, view: &mut View) {
-        let is_due = |detector: &&mut Ejections| detector.due(now.setup) <= now.quantum;
+        let is_due = |detector: &&mut OutlierDetector| detector.due(now.setup) <= now.quantum;
         let Some(detector) = self.detector.as_mut().filter(is_due) else {
             return;
         };
         let decision = detector.look(now.ns(), view.known());
         for server in decision.readmitted {
-            self.update_exclusion(view, server, Reasons::EJECTED, Verdict::Healthy, now.ns());
+            self.update_exclusion(
+                view,
+                server,
+                Reasons::EJECTED,
+                ServerHealth::Healthy,
+                now.ns(),
+            );
         }
         for server in decision.ejected {
             self.eject(server, now.ns(), view);
@@ -494,13 +544,13 @@ impl HealthRules {
         let ends_by_checks = self
             .detector
             .as_ref()
-            .is_some_and(Ejections::end_by_checks);
+            .is_some_and(OutlierDetector::ends_by_checks);
         let mut reason = Reasons::EJECTED;
         if let Some(checks) = self.checks.as_mut().filter(|_| ends_by_checks) {
-            checks.take_out(server, at_ns);
+            checks.mark_down(server, at_ns);
             reason = Reasons::CHECKS_FAILED;
         }
-        self.update_exclusion(view, server, reason, Verdict::Unhealthy, at_ns);
+        self.update_exclusion(view, server, reason, ServerHealth::Unhealthy, at_ns);
     }
 
     /// Enters panic mode if too few servers are usable, and leaves it otherwise.
@@ -517,8 +567,11 @@ impl HealthRules {
             self.freed.extend(view.silent(now.oldest_live()));
         }
         self.panics = panics;
-        self.freed
-            .extend(view.waive(if panics { HEALTH_REASONS } else { Reasons::NONE }));
+        self.freed.extend(view.waive(if panics {
+            HEALTH_REASONS
+        } else {
+            Reasons::NONE
+        }));
     }
 
     /// Records the end of an attempt that was sent at `sent_ns`. `status` is `None` if it timed
@@ -548,7 +601,9 @@ impl HealthRules {
             self.checks
                 .iter_mut()
                 .for_each(|checks| checks.lose(server, at_ns));
-            self.connections.iter_mut().for_each(|connections| connections.lose(server));
+            self.connections
+                .iter_mut()
+                .for_each(|connections| connections.lose(server));
         }
         if let (Some(pacing), Some(_)) = (&self.pacing, status) {
             pacing.release(server, view);
@@ -571,7 +626,9 @@ impl HealthRules {
         };
         match detector.count(server, is_ok, sent_ns, at_ns, view.known()) {
             Some(true) => self.eject(server, at_ns, view),
-            Some(false) => self.update_exclusion(view, server, Reasons::EJECTED, Verdict::Healthy, at_ns),
+            Some(false) => {
+                self.update_exclusion(view, server, Reasons::EJECTED, ServerHealth::Healthy, at_ns)
+            }
             None => return,
         }
         self.unsettled = true;
@@ -597,10 +654,10 @@ impl HealthRules {
             }
         }
         self.checks.iter_mut().for_each(Checks::reset);
-        self.detector.iter_mut().for_each(Ejections::reset);
+        self.detector.iter_mut().for_each(OutlierDetector::reset);
         self.warming.iter_mut().for_each(SlowStarts::reset);
         self.pacing.iter_mut().for_each(Pacing::reset);
-        self.batcher.iter_mut().for_each(Merging::reset);
+        self.batcher.iter_mut().for_each(UpdateBatcher::reset);
         self.connections.iter_mut().for_each(Connections::reset);
         self.tombstones.clear();
         self.track.stop(now, view);

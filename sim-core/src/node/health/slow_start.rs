@@ -44,7 +44,7 @@ impl SlowStarts {
     }
 
     /// Returns whether any server is in slow start at `now_ns`.
-    pub const fn are_under_way(&self, now_ns: Nanos) -> bool {
+    pub const fn is_active(&self, now_ns: Nanos) -> bool {
         now_ns < self.until_ns
     }
 

@@ -30,7 +30,7 @@ pub struct DetectionTracker {
     /// The crashes and recoveries that the node has not detected yet, by server ID.
     pub pending: BTreeMap<u32, UndetectedChange>,
     /// The earliest quantum in which a heartbeat timeout can reveal a pending crash.
-    pub look_due: Option<u64>,
+    pub next_timeout: Option<u64>,
     /// The value of [`View::changes`] at the last scan of `pending`. `None` forces a new scan.
     scanned_changes: Option<u64>,
     /// The start time of each ongoing false failure. A false failure from a heartbeat timeout is
@@ -74,7 +74,7 @@ impl Now<'_> {
 
     /// Returns whether `node` receives a connection reset from a server that has just gone down or
     /// come up. It does not if the server hangs or a partition blocks the reset.
-    pub fn ends_connections(&self, node: u32, server: ServerId) -> bool {
+    pub fn resets_connections(&self, node: u32, server: ServerId) -> bool {
         !self.truth.hangs(server) && !self.links.cut_to_node(server.0, node)
     }
 
@@ -123,7 +123,10 @@ impl DetectionTracker {
         let silent_ns = now.silent_ns(stamp);
         if reasons.is_empty()
             && silent_ns < now.ns()
-            && let Some(&UndetectedChange { is_up: false, quantum: down_quantum }) = self.pending.get(&server.0)
+            && let Some(&UndetectedChange {
+                is_up: false,
+                quantum: down_quantum,
+            }) = self.pending.get(&server.0)
         {
             self.record_detection(now, server, silent_ns, down_quantum);
         }
@@ -134,14 +137,16 @@ impl DetectionTracker {
     /// is its previous state.
     pub fn review(&mut self, now: &Now<'_>, before: &Heard, view: &View) {
         let server = before.server;
-        if now.truth.up_since(server, before.version) {
+        if now.truth.is_up_since(server, before.version) {
             self.record_overdue_heartbeat(now, before);
         }
         let known = view.known_state(server);
         if !now.is_failed(&known) {
             self.end_false_failure(now.ns(), server);
-        } else if !now.is_failed(before) && now.truth.up_since(server, known.version) {
-            self.false_failure_since_ns.entry(server.0).or_insert(now.ns());
+        } else if !now.is_failed(before) && now.truth.is_up_since(server, known.version) {
+            self.false_failure_since_ns
+                .entry(server.0)
+                .or_insert(now.ns());
         }
     }
 
@@ -153,7 +158,9 @@ impl DetectionTracker {
                 .reasons
                 .has(Reasons::UNUSABLE.with(Reasons::CHECKS_FAILED))
         {
-            self.false_failure_since_ns.entry(known.server.0).or_insert(silent_ns);
+            self.false_failure_since_ns
+                .entry(known.server.0)
+                .or_insert(silent_ns);
         }
     }
 
@@ -165,7 +172,13 @@ impl DetectionTracker {
     }
 
     /// Records that a crash in `down_quantum` was detected at `at_ns`.
-    fn record_detection(&mut self, now: &Now<'_>, server: ServerId, at_ns: Nanos, down_quantum: u64) {
+    fn record_detection(
+        &mut self,
+        now: &Now<'_>,
+        server: ServerId,
+        at_ns: Nanos,
+        down_quantum: u64,
+    ) {
         let down_ns = down_quantum * now.setup.ticks.quantum_ns;
         self.detection
             .detection_ns
@@ -192,7 +205,13 @@ impl DetectionTracker {
             if up && undetected.is_some_and(|change| !change.is_up) {
                 self.detection.missed_failures += 1;
             } else if now.is_available(view, server) != up {
-                self.pending.insert(server.0, UndetectedChange { is_up: up, quantum: now.quantum });
+                self.pending.insert(
+                    server.0,
+                    UndetectedChange {
+                        is_up: up,
+                        quantum: now.quantum,
+                    },
+                );
             } else if known.reasons.has(Reasons::DOWN) {
                 // With an oracle view, the node detects a crash immediately.
                 self.detection.detection_ns.push(0);
@@ -204,7 +223,8 @@ impl DetectionTracker {
 
     /// Records the pending crashes and recoveries that `view` now reflects.
     pub fn observe(&mut self, now: &Now<'_>, view: &View) {
-        if self.scanned_changes == Some(view.changes()) && self.look_due.is_none_or(|due| due > now.quantum)
+        if self.scanned_changes == Some(view.changes())
+            && self.next_timeout.is_none_or(|due| due > now.quantum)
         {
             debug_assert_eq!(self.detected(now, view).0, [], "detected too early");
             return;
@@ -215,7 +235,7 @@ impl DetectionTracker {
             self.resolve_pending(now, view, server);
         }
         let quantum_ns = now.setup.ticks.quantum_ns;
-        self.look_due = oldest.map(|stamp| now.silent_ns(stamp) / quantum_ns + 1);
+        self.next_timeout = oldest.map(|stamp| now.silent_ns(stamp) / quantum_ns + 1);
     }
 
     /// Returns the servers whose pending change `view` reflects, sorted by ID, and the oldest
@@ -236,7 +256,11 @@ impl DetectionTracker {
 
     /// Records the detection or recovery time of `server` if `view` reflects its pending change.
     fn resolve_pending(&mut self, now: &Now<'_>, view: &View, server: ServerId) {
-        let Some(&UndetectedChange { is_up: up, quantum: since }) = self.pending.get(&server.0) else {
+        let Some(&UndetectedChange {
+            is_up: up,
+            quantum: since,
+        }) = self.pending.get(&server.0)
+        else {
             return;
         };
         if now.is_available(view, server) != up {
@@ -274,7 +298,7 @@ impl DetectionTracker {
             .iter()
             .filter(|(_, state)| state.sent_quantum < oldest_live)
         {
-            if now.truth.up_since(server, view.versions[server]) {
+            if now.truth.is_up_since(server, view.versions[server]) {
                 self.record_overdue_heartbeat(now, &view.known_state(server));
             }
         }

@@ -97,7 +97,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns whether messages of this kind carry the full member list.
-    pub const fn has_whole_list(self) -> bool {
+    pub const fn has_full_list(self) -> bool {
         matches!(self, Self::Join | Self::State)
     }
 }

@@ -165,7 +165,7 @@ impl Membership {
             },
             cx,
         );
-        let is_list = message.kind.has_whole_list();
+        let is_list = message.kind.has_full_list();
         for &claim in &message.claims {
             // A death in a full list may have been refuted since, so memberlist treats it as a
             // suspicion.
@@ -180,7 +180,7 @@ impl Membership {
         match message.kind {
             Kind::Ping { sequence } => self.send(from, Kind::Ack { sequence }, cx),
             Kind::PingFor { target, sequence } => self.relay(from, target, sequence, cx),
-            Kind::Ack { sequence } => self.acknowledged(sequence, cx),
+            Kind::Ack { sequence } => self.on_ack(sequence, cx),
             Kind::Nack { sequence } => self.prober.nack(sequence),
             Kind::Join => self.send(from, Kind::State, cx),
             Kind::State | Kind::Gossip => {
@@ -268,7 +268,7 @@ impl Membership {
         let Claim {
             node, state, by, ..
         } = claim;
-        let was_live = self.takes_for_live(node);
+        let was_live = self.considers_alive(node);
         self.members[node as usize] = Some(Member {
             claim,
             since: cx.quantum,
@@ -336,7 +336,7 @@ impl Membership {
     }
 
     fn accuse(&mut self, node: u32, cx: &mut Turn<'_>) {
-        if self.takes_for_live(node) {
+        if self.considers_alive(node) {
             self.merge_claim(self.claim(node, State::Suspect), cx);
         }
     }
@@ -412,7 +412,7 @@ impl Membership {
     /// pending claims as fit.
     fn send(&mut self, to: u32, kind: Kind, cx: &mut Turn<'_>) {
         let mut claims = Vec::new();
-        if kind.has_whole_list() {
+        if kind.has_full_list() {
             let members = (0..)
                 .zip(&self.members)
                 .filter(|&(node, _)| node != self.me);
@@ -450,7 +450,7 @@ impl Membership {
     }
 
     /// Returns whether `node` is alive or suspected according to this list.
-    pub fn takes_for_live(&self, node: u32) -> bool {
+    pub fn considers_alive(&self, node: u32) -> bool {
         self.state_of(node).is_some_and(State::is_live)
     }
 

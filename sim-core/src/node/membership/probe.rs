@@ -30,7 +30,7 @@ pub struct Prober {
     relays: Vec<Relay>,
 }
 
-/// A probe that has not been acknowledged yet.
+/// A probe that has not been on_ack yet.
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     target: u32,
@@ -161,7 +161,7 @@ impl Membership {
         for _ in 0..2 {
             while let Some(&node) = self.prober.ring.get(self.prober.next_index) {
                 self.prober.next_index += 1;
-                if self.takes_for_live(node) {
+                if self.considers_alive(node) {
                     return Some(node);
                 }
             }
@@ -203,11 +203,17 @@ impl Membership {
             sequence: relay_sequence,
             expires,
         });
-        self.send(target, Kind::Ping { sequence: relay_sequence }, cx);
+        self.send(
+            target,
+            Kind::Ping {
+                sequence: relay_sequence,
+            },
+            cx,
+        );
     }
 
     /// Completes the probe that an `Ack` belongs to, or forwards the `Ack` of a relayed ping.
-    pub(super) fn acknowledged(&mut self, sequence: u32, cx: &mut Turn<'_>) {
+    pub(super) fn on_ack(&mut self, sequence: u32, cx: &mut Turn<'_>) {
         if self
             .prober
             .probe

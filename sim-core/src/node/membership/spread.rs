@@ -46,6 +46,7 @@ impl Spread {
             out.push(pending.claim);
             pending.transmissions += 1;
         }
-        self.pending.retain(|pending| pending.transmissions < max_transmissions);
+        self.pending
+            .retain(|pending| pending.transmissions < max_transmissions);
     }
 }

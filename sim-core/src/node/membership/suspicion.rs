@@ -38,7 +38,8 @@ impl Suspicion {
     /// known or the timeout is at its minimum.
     pub fn confirm(&mut self, by: u32, rules: &Rules) -> bool {
         let accusers = self.accusers.len() as u32;
-        let is_counted = accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);
+        let is_counted =
+            accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);
         if is_counted {
             self.accusers.push(by);
             self.ends = self.opened + rules.suspicion(self.members, accusers);

@@ -98,9 +98,12 @@ impl TestCluster {
 
     /// Returns whether every running node considers exactly the nodes in `live` alive.
     fn agree_on(&self, live: &[u32]) -> bool {
-        self.nodes.iter().filter(|node| node.is_running).all(|node| {
-            (0..self.nodes.len() as u32).all(|n| node.takes_for_live(n) == live.contains(&n))
-        })
+        self.nodes
+            .iter()
+            .filter(|node| node.is_running)
+            .all(|node| {
+                (0..self.nodes.len() as u32).all(|n| node.considers_alive(n) == live.contains(&n))
+            })
     }
 
     /// Runs until all nodes agree on `live`, and returns the number of quanta that this took.
@@ -145,7 +148,7 @@ fn two_halves_converge_after_the_partition_heals() {
         cluster.delay = |from, to| ((from < 5) == (to < 5)).then_some(1);
         cluster.run_to(12_300);
         for (me, node) in (0..).zip(&cluster.nodes) {
-            let live = (0..10).filter(|&other| node.takes_for_live(other));
+            let live = (0..10).filter(|&other| node.considers_alive(other));
             assert!(live.eq(if me < 5 { 0..5 } else { 5..10 }), "seed {seed}");
         }
         cluster.delay = |_, _| Some(1);

@@ -62,7 +62,8 @@ impl RequestHistory {
     /// Returns the newest attempt in flight that satisfies `predicate`.
     #[inline]
     fn awaited(&self, predicate: impl Fn(&Attempt) -> bool) -> Option<Attempt> {
-        let is_match = |tracked: &&TrackedAttempt| tracked.is_awaited && predicate(&tracked.attempt);
+        let is_match =
+            |tracked: &&TrackedAttempt| tracked.is_awaited && predicate(&tracked.attempt);
         Some(&self.newest)
             .filter(is_match)
             .or_else(|| self.earlier.iter().rfind(is_match))
@@ -142,7 +143,10 @@ impl Attempts {
             history.earlier.push(history.newest);
         }
         history.count += 1;
-        history.newest = TrackedAttempt { attempt, is_awaited: true };
+        history.newest = TrackedAttempt {
+            attempt,
+            is_awaited: true,
+        };
     }
 
     /// Returns the attempt `number` of the request in `slot`, if it is still in flight.
@@ -190,7 +194,8 @@ impl Attempts {
         let RequestHistory {
             newest, earlier, ..
         } = self.history_mut(slot);
-        let end = |tracked: &mut TrackedAttempt| tracked.is_awaited &= tracked.attempt.number != number;
+        let end =
+            |tracked: &mut TrackedAttempt| tracked.is_awaited &= tracked.attempt.number != number;
         end(newest);
         earlier.iter_mut().for_each(end);
     }

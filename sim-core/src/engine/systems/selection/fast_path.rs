@@ -152,7 +152,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             (at_ns - response.request, self.is_measured(response.request));
         if response.moment.is_ok() {
             self.counters
-                .end_after(latency_ns, is_measured, Outcome::Ok, self.worker);
+                .record_completion(latency_ns, is_measured, Outcome::Ok, self.worker);
         } else if let Some(kind) = FailureKind::of(response.moment.status()) {
             self.counters.end(is_measured, kind.outcome());
         }

@@ -73,7 +73,7 @@ pub fn selection(
         outbox.clear(clock.tick);
     }
     for shard in responses {
-        shard.for_receivers(|node| wakeups[node as usize].requests_ns = 0);
+        shard.for_each_receiver(|node| wakeups[node as usize].requests_ns = 0);
     }
 
     let end_ns = shared.start_ns + setup.ticks.tick_ns;
@@ -109,7 +109,7 @@ pub fn selection(
     let mut events = 0;
     for worker in &mut *workers {
         events += std::mem::take(&mut worker.events);
-        if std::mem::take(&mut worker.has_news) {
+        if std::mem::take(&mut worker.needs_control_step) {
             next_due.control_at(clock.quantum + 1);
         }
     }
@@ -299,7 +299,8 @@ fn step_balancer(
     }
 
     if setup.needs_general_loop {
-        let mut step = balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true);
+        let mut step =
+            balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true);
         step.run_general_loop(due, &arrivals, is_boundary);
     } else {
         with_policy!(&mut *node.index, policy => {
@@ -307,7 +308,7 @@ fn step_balancer(
         });
     }
 
-    worker.has_news |= schedule_wakeup(setup, start_ns, node);
+    worker.needs_control_step |= schedule_wakeup(setup, start_ns, node);
     worker.arrivals = arrivals;
     if let Some(sorter) = sorter {
         worker.sorter = sorter;
@@ -338,7 +339,7 @@ fn schedule_wakeup(setup: &Setup, now_ns: Nanos, node: Node<'_>) -> bool {
             .min(boundary_ns)
             .min(in_flight.waiting.next_ns());
     }
-    if health.has_news() {
+    if health.needs_control_step() {
         wakeup.health_quantum = 0;
         return true;
     }
@@ -415,7 +416,9 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         } = *request;
         let number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.health.connections.as_mut();
-        request.connection = connections.map_or(0, |connections| connections.draw(self.setup, number, arrived_ns));
+        request.connection = connections.map_or(0, |connections| {
+            connections.draw(self.setup, number, arrived_ns)
+        });
         request.demand = self.setup.demand_of(demand, key, session, request.client);
         request.key = if self.setup.hashes_sessions {
             session.id()

@@ -16,7 +16,6 @@
 use std::iter::Peekable;
 
 use super::BalancerStep;
-use super::timeouts::Blame;
 use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
 use crate::config::{Avoid, RetryConcurrency};
@@ -26,6 +25,7 @@ use crate::messages::{Message, Response, ServiceTime, Status};
 use crate::model::failure::FailureKind;
 use crate::model::result::{LoggedRequest, Outcome};
 use crate::model::session::Session;
+use crate::node::health::Blame;
 use crate::node::requests::InFlight;
 use crate::node::requests::attempts::Attempt;
 use crate::node::requests::timers::{Timer, TimerKind};
@@ -66,7 +66,7 @@ impl BalancerStep<'_, dyn Policy> {
         let signals = self
             .responses
             .iter()
-            .flat_map(|shard| shard.notes_to(self.id));
+            .flat_map(|shard| shard.signals_for(self.id));
         let mut signals: Vec<&SignalMessage> = signals.collect();
         signals.sort_unstable_by_key(|signal| signal.order());
         let mut signals = signals
@@ -124,7 +124,7 @@ impl BalancerStep<'_, dyn Policy> {
             ..
         } = *response;
         let status = moment.status();
-        if response.answers_check() {
+        if response.is_health_check() {
             if !self.links.cut_to_node(server, self.id) {
                 self.health
                     .check_answered(ServerId(server), number, at_ns, status);
@@ -198,7 +198,9 @@ impl BalancerStep<'_, dyn Policy> {
             self.setup.workload.tokens.is_some() && attempt.server.0 >= self.setup.prefill_servers;
         if is_decoding && status == Status::Ok && self.is_measured(arrived_ns) {
             let decode_ns = self.service_time(response).writing_ns;
-            self.worker.tokens.record(self.setup, demand, at_ns - arrived_ns, decode_ns);
+            self.worker
+                .tokens
+                .record(self.setup, demand, at_ns - arrived_ns, decode_ns);
         }
     }
 
@@ -210,8 +212,14 @@ impl BalancerStep<'_, dyn Policy> {
             let prompt = self.setup.prompt(request.demand, request.key);
             self.policy.on_prompt(attempt.server, prompt, true);
         }
-        if let Some(sessions) = &mut self.in_flight.sessions && !attempt.is_hedge {
-            let visit = Visit { at_ns, session: request.session, server: attempt.server };
+        if let Some(sessions) = &mut self.in_flight.sessions
+            && !attempt.is_hedge
+        {
+            let visit = Visit {
+                at_ns,
+                session: request.session,
+                server: attempt.server,
+            };
             sessions.send(self.setup, &visit);
         }
     }
@@ -265,8 +273,7 @@ impl BalancerStep<'_, dyn Policy> {
         match kind {
             TimerKind::Deadline | TimerKind::Retry if !self.in_flight.is_named(slot, number) => {}
             TimerKind::Deadline => {
-                let blames_servers = self.setup.workload.attempts.blames_late_servers();
-                let blame = if blames_servers { Blame::Server } else { Blame::None };
+                let blame = Blame::server_if(self.setup.workload.attempts.blames_late_servers());
                 self.time_out(at_ns, slot, blame);
             }
             TimerKind::HangUp => self.hang_up(
@@ -399,7 +406,7 @@ impl BalancerStep<'_, dyn Policy> {
         }
         let is_measured = self.is_measured(arrived_ns);
         self.counters
-            .end_after(at_ns - arrived_ns, is_measured, outcome, self.worker);
+            .record_completion(at_ns - arrived_ns, is_measured, outcome, self.worker);
         self.worker
             .kinds
             .record(self.setup, (demand, client), arrived_ns..at_ns, outcome);
@@ -429,7 +436,7 @@ impl BalancerStep<'_, dyn Policy> {
         let Some(start_ns) = start_ns else {
             return self.fail_request(at_ns, slot, kind.outcome());
         };
-        self.in_flight.note_retry(slot);
+        self.in_flight.record_retry(slot);
         if start_ns == at_ns {
             return self.retry(at_ns, slot);
         }
@@ -455,7 +462,8 @@ impl BalancerStep<'_, dyn Policy> {
     /// Reverses [`Self::begin_backoff`].
     pub(super) fn end_backoff(&mut self, slot: u32) {
         if let Some(server) = self.pinned_server(slot) {
-            self.policy.on_report(server, &self.view.hold(server, false));
+            self.policy
+                .on_report(server, &self.view.hold(server, false));
         }
     }
 
@@ -562,8 +570,8 @@ impl BalancerStep<'_, dyn Policy> {
         slot: u32,
         server: ServerId,
         kind: AttemptKind,
-        ) {
-            let is_hedge = kind == AttemptKind::Hedge;
+    ) {
+        let is_hedge = kind == AttemptKind::Hedge;
         let Self {
             setup, in_flight, ..
         } = self;

@@ -29,7 +29,8 @@ pub fn on_event(
     at_ns: Nanos,
     event: NodeEvent,
 ) -> bool {
-    balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true).on_event(at_ns, event);
+    balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true)
+        .on_event(at_ns, event);
     schedule_wakeup(shared.setup, at_ns, node)
 }
 

@@ -5,17 +5,9 @@ use crate::base::time::Nanos;
 use crate::messages::Status;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
+use crate::node::health::Blame;
 use crate::node::requests::attempts::Attempt;
 use crate::policy::Policy;
-
-/// Whether an abandoned attempt counts against its server in outlier detection.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Blame {
-    /// The attempt counts as a failure of its server.
-    Server,
-    /// The attempt does not count.
-    None,
-}
 
 impl BalancerStep<'_, dyn Policy> {
     /// Ends a request as timed out, and abandons its attempts.
@@ -39,10 +31,8 @@ impl BalancerStep<'_, dyn Policy> {
         status: Option<Status>,
         blame: Blame,
     ) {
-        match blame {
-            Blame::Server => self.health.response(attempt.sent_ns, attempt.server, at_ns, None, self.view),
-            Blame::None => self.health.abandon(attempt.server, attempt.sent_ns),
-        }
+        self.health
+            .give_up(attempt.server, attempt.sent_ns, at_ns, blame, self.view);
         if let Some(connections) = &mut self.health.connections {
             let connection = self.in_flight.attempts.history(slot).request.connection;
             connections.give_up(connection, attempt.sent_ns);
