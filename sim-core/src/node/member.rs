@@ -110,7 +110,7 @@ impl Cluster {
         }
     }
 
-    /// Makes the node announce its departure in its next [`Cluster::tick`].
+    /// Makes the node announce its departure in its next [`Self::tick`].
     pub fn leave(&mut self) {
         if let Some(protocol) = &mut self.protocol {
             protocol.is_leaving = true;

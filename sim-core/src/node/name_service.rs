@@ -40,7 +40,7 @@ fn reports(setup: &Setup, planned: &Planned<Change>) -> Vec<Report> {
         return Vec::new();
     };
     let version = planned.quantum.max(1) as u32;
-    let report = |server| Report {
+    let heartbeat = |server| Report {
         server,
         version,
         sent_quantum: version,
@@ -48,7 +48,7 @@ fn reports(setup: &Setup, planned: &Planned<Change>) -> Vec<Report> {
         stage,
         ..Report::default()
     };
-    (planned.first..planned.end).map(report).collect()
+    (planned.first..planned.end).map(heartbeat).collect()
 }
 
 /// Returns the announcements that reach the nodes in `quantum`, newest first.
@@ -92,6 +92,7 @@ pub fn known(setup: &Setup, quantum: u64) -> Vec<Report> {
         .chain(past)
         .flat_map(|planned| reports(setup, planned));
     let mut newest = vec![None; setup.servers as usize];
-    announcements.for_each(|report| newest[ServerId(report.server).index()] = Some(report));
+    announcements
+        .for_each(|heartbeat| newest[ServerId(heartbeat.server).index()] = Some(heartbeat));
     newest.into_iter().flatten().collect()
 }

@@ -142,7 +142,7 @@ impl<'a> Node<'a> {
     }
 
     fn freshness(&self, at_ns: Nanos) -> Freshness {
-        if self.rules.panics {
+        if self.rules.in_panic_mode {
             return Freshness::ALL;
         }
         Freshness::new(&self.setup.ticks, at_ns, self.setup.silence_ns)

@@ -86,22 +86,22 @@ pub fn merge_heartbeats(
         let direct = shards
             .iter()
             .flat_map(|s| to_node(&s.to_one.due, id, |&(node, _)| node));
-        let mut inbox: Vec<Report> = direct.map(|&(_, report)| report).collect();
+        let mut inbox: Vec<Report> = direct.map(|&(_, heartbeat)| heartbeat).collect();
         if copies_broadcasts {
             inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
-            inbox.retain(|report| !links.cut_to_node(report.server, id));
+            inbox.retain(|heartbeat| !links.cut_to_node(heartbeat.server, id));
             inbox.sort_by_key(Report::order);
         }
         let broadcasts = if copies_broadcasts { &[] } else { shards };
         let broadcasts = broadcasts.iter().map(|shard| &shard.to_all.due);
         with_policy!(index, policy => {
-            for reports in iter::once(&inbox).chain(broadcasts) {
-                merge_reports(view, policy, reports, |report| {
+            for heartbeats in iter::once(&inbox).chain(broadcasts) {
+                merge_reports(view, policy, heartbeats, |heartbeat| {
                     if setup.gossip.is_some() {
-                        gossip.heard.push(*report);
+                        gossip.heard.push(*heartbeat);
                     }
                 });
-                counters.reports += reports.len() as u64;
+                counters.reports += heartbeats.len() as u64;
             }
         });
         gossip.log_merged(&view.versions);
@@ -109,25 +109,25 @@ pub fn merge_heartbeats(
     name_service::next_due(setup, clock.quantum).unwrap_or(NEVER)
 }
 
-/// Merges `reports` into one view. Notifies `policy` and `on_change` of each heartbeat that is
+/// Merges `heartbeats` into one view. Notifies `policy` and `on_change` of each heartbeat that is
 /// newer than what the view held.
 #[inline]
 pub fn merge_reports<P: Policy + ?Sized>(
     view: &mut View,
     policy: &mut P,
-    reports: &[Report],
+    heartbeats: &[Report],
     mut on_change: impl FnMut(&Report),
 ) {
-    if view.touch_ahead(reports) {
-        policy.touch_servers(reports);
+    if view.touch_ahead(heartbeats) {
+        policy.touch_servers(heartbeats);
     }
-    for report in reports {
-        if view.merge(report) {
+    for heartbeat in heartbeats {
+        if view.merge(heartbeat) {
             policy.on_report(
-                ServerId(report.server),
-                &view.states[ServerId(report.server)],
+                ServerId(heartbeat.server),
+                &view.states[ServerId(heartbeat.server)],
             );
-            on_change(report);
+            on_change(heartbeat);
         }
     }
 }

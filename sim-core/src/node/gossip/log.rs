@@ -38,14 +38,14 @@ pub struct Entry {
     /// the entry.
     pub from: Option<u32>,
     /// The heartbeat that changed the view.
-    pub report: Report,
+    pub heartbeat: Report,
 }
 
 impl ChangeLog {
     /// Appends a heartbeat that the view has just merged. `from` is the peer that sent it, if any,
     /// and `versions` are those of the view.
     #[inline]
-    pub fn push(&mut self, report: &Report, from: Option<u32>, versions: &ByServer<u32>) {
+    pub fn push(&mut self, heartbeat: &Report, from: Option<u32>, versions: &ByServer<u32>) {
         self.last += 1;
         if self.entries.len() >= self.compact_at {
             self.compact(versions);
@@ -53,14 +53,14 @@ impl ChangeLog {
         self.entries.push(Entry {
             lsn: self.last,
             from,
-            report: *report,
+            heartbeat: *heartbeat,
         });
     }
 
     #[cold]
     fn compact(&mut self, versions: &ByServer<u32>) {
         self.entries
-            .retain(|entry| is_live(&entry.report, versions));
+            .retain(|entry| is_live(&entry.heartbeat, versions));
         self.compact_at = (2 * self.entries.len()).max(MIN_ENTRIES_TO_COMPACT);
     }
 
@@ -76,7 +76,7 @@ impl ChangeLog {
         let start = self.entries.partition_point(|entry| entry.lsn <= after);
         let mut picked = Vec::new();
         for entry in &self.entries[start..] {
-            if is_live(&entry.report, versions) {
+            if is_live(&entry.heartbeat, versions) {
                 picked.extend(pick(entry));
                 if picked.len() >= limit {
                     return (picked, entry.lsn);
@@ -89,18 +89,18 @@ impl ChangeLog {
     /// Returns all live heartbeats. Messages share one copy until the log or the view changes.
     pub fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Report]> {
         let is_current = |(all, last): &&(Arc<[Report]>, u64)| {
-            *last == self.last && all.iter().all(|report| is_live(report, versions))
+            *last == self.last && all.iter().all(|heartbeat| is_live(heartbeat, versions))
         };
         if let Some((all, _)) = self.cached_snapshot.as_ref().filter(is_current) {
             return all.clone();
         }
-        let (reports, last) = self.collect(0, versions, usize::MAX, |entry| Some(entry.report));
+        let (reports, last) = self.collect(0, versions, usize::MAX, |entry| Some(entry.heartbeat));
         let all: Arc<[Report]> = reports.into();
         self.cached_snapshot = Some((all.clone(), last));
         all
     }
 }
 
-fn is_live(report: &Report, versions: &ByServer<u32>) -> bool {
-    versions[ServerId(report.server)] == report.version
+fn is_live(heartbeat: &Report, versions: &ByServer<u32>) -> bool {
+    versions[ServerId(heartbeat.server)] == heartbeat.version
 }

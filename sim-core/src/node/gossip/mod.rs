@@ -204,16 +204,16 @@ impl GossipState {
     pub fn forget(&mut self, server: ServerId) {
         self.log
             .entries
-            .retain(|entry| entry.report.server != server.0);
+            .retain(|entry| entry.heartbeat.server != server.0);
     }
 
     /// Moves the heartbeats in [`Self::unlogged`] to the log. `versions` are those of the view.
     pub fn log_merged(&mut self, versions: &ByServer<u32>) {
         // The log must not depend on the order of merging.
         self.heard
-            .sort_unstable_by_key(|report| (report.server, report.version));
-        for report in self.heard.drain(..) {
-            self.log.push(&report, None, versions);
+            .sort_unstable_by_key(|heartbeat| (heartbeat.server, heartbeat.version));
+        for heartbeat in self.heard.drain(..) {
+            self.log.push(&heartbeat, None, versions);
         }
     }
 
@@ -265,12 +265,12 @@ impl GossipState {
         let source = delta
             .and_then(|delta| self.peer_state(from, delta.incarnation))
             .map(|_| from);
-        for report in message.reports() {
-            if view.merge(report) {
-                self.log.push(report, source, &view.versions);
+        for heartbeat in message.reports() {
+            if view.merge(heartbeat) {
+                self.log.push(heartbeat, source, &view.versions);
                 on_change(
-                    ServerId(report.server),
-                    &view.states[ServerId(report.server)],
+                    ServerId(heartbeat.server),
+                    &view.states[ServerId(heartbeat.server)],
                 );
             }
         }
@@ -344,7 +344,7 @@ impl GossipState {
             self.log
                 .collect(state.advertised, versions, limit, |entry| {
                     (entry.from != Some(peer))
-                        .then_some((entry.report.server, entry.report.version))
+                        .then_some((entry.heartbeat.server, entry.heartbeat.version))
                 });
         listed.sort_unstable();
         Digest {
@@ -369,15 +369,15 @@ impl GossipState {
         } else {
             0
         };
-        let peer_has = |report: &Report| {
+        let peer_has = |heartbeat: &Report| {
             let listed = &digest.listed;
             listed
-                .binary_search_by_key(&report.server, |&(server, _)| server)
-                .is_ok_and(|at| listed[at].1 >= report.version)
+                .binary_search_by_key(&heartbeat.server, |&(server, _)| server)
+                .is_ok_and(|at| listed[at].1 >= heartbeat.version)
         };
         let limit = entries_per_packet(config, DELTA_BYTES, ENTRY_BYTES);
         let (reports, to) = self.log.collect(after, versions, limit, |entry| {
-            (entry.from != Some(peer) && !peer_has(&entry.report)).then_some(entry.report)
+            (entry.from != Some(peer) && !peer_has(&entry.heartbeat)).then_some(entry.heartbeat)
         });
         let (incarnation, requester_incarnation) = (self.incarnation, digest.incarnation);
         Some(Delta {

@@ -43,18 +43,18 @@ impl Network {
     }
 
     /// Delivers a new heartbeat from `server` to `node`.
-    fn report(&mut self, server: u32, node: usize) {
+    fn heartbeat(&mut self, server: u32, node: usize) {
         let newest = &mut self.newest[server as usize];
         *newest += 1;
-        let report = Report {
+        let heartbeat = Report {
             server,
             version: *newest,
             sent_quantum: *newest + 1,
             ..Report::default()
         };
         let (view, gossip) = &mut self.nodes[node];
-        if view.merge(&report) {
-            gossip.log.push(&report, None, &view.versions);
+        if view.merge(&heartbeat) {
+            gossip.log.push(&heartbeat, None, &view.versions);
         }
     }
 
@@ -117,7 +117,8 @@ impl Network {
                 let (peer_view, peer_gossip) = &self.nodes[peer as usize];
                 let is_current = progress.incarnation == peer_gossip.incarnation;
                 for entry in peer_gossip.log.entries.iter().filter(|_| is_current) {
-                    let (server, version) = (ServerId(entry.report.server), entry.report.version);
+                    let (server, version) =
+                        (ServerId(entry.heartbeat.server), entry.heartbeat.version);
                     let is_live = peer_view.versions[server] == version;
                     let is_missing = view.versions[server] < version;
                     assert!(
@@ -142,7 +143,7 @@ impl Network {
         for _ in 0..steps {
             let node = rng.random_range(0..nodes);
             match rng.random_range(0..20) {
-                0..5 => self.report(rng.random_range(0..servers), node as usize),
+                0..5 => self.heartbeat(rng.random_range(0..servers), node as usize),
                 5..8 => self.open(node, (node + rng.random_range(1..nodes)) % nodes),
                 8 if rng.random_bool(0.3) => self.restart(node),
                 _ if !self.in_transit.is_empty() => {
@@ -200,9 +201,9 @@ fn exchange_size_depends_on_changes_not_on_server_count() {
                     ..GossipConfig::default()
                 },
             );
-            (0..servers).for_each(|server| network.report(server, server as usize % 2));
+            (0..servers).for_each(|server| network.heartbeat(server, server as usize % 2));
             network.converge();
-            (0..10).for_each(|server| network.report(server, server as usize % 2));
+            (0..10).for_each(|server| network.heartbeat(server, server as usize % 2));
             network.exchange(0, 1)
         });
         assert_eq!(bytes, [bytes[0]; 3], "{mode:?}");
@@ -212,7 +213,7 @@ fn exchange_size_depends_on_changes_not_on_server_count() {
 #[test]
 fn dead_entries_do_not_pile_up() {
     let mut network = Network::new(2, 100, GossipConfig::default());
-    (0..100_000).for_each(|change| network.report(change % 100, 0));
+    (0..100_000).for_each(|change| network.heartbeat(change % 100, 0));
     let length = network.nodes[0].1.log.entries.len();
     assert!(
         (100..=200).contains(&length),

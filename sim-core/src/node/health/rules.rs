@@ -83,7 +83,7 @@ pub struct HealthRules {
     panic_threshold: f64,
     /// Whether the node is in panic mode, in which it also uses servers that are unhealthy or whose
     /// heartbeats are overdue.
-    pub panics: bool,
+    pub in_panic_mode: bool,
     /// Whether outlier detection has changed the state of a server since panic mode was last
     /// evaluated.
     pub unsettled: bool,
@@ -562,11 +562,11 @@ impl HealthRules {
         let known = view.known();
         let usable = known.saturating_sub(view.count_barred(HEALTH_REASONS));
         let panics = f64::from(usable) < self.panic_threshold * f64::from(known);
-        if panics && !self.panics {
+        if panics && !self.in_panic_mode {
             self.track.detection.panics += 1;
             self.freed.extend(view.silent(now.oldest_live()));
         }
-        self.panics = panics;
+        self.in_panic_mode = panics;
         self.freed.extend(view.waive(if panics {
             HEALTH_REASONS
         } else {
@@ -662,7 +662,7 @@ impl HealthRules {
         self.tombstones.clear();
         self.track.stop(now, view);
         self.freed.clear();
-        self.panics = false;
+        self.in_panic_mode = false;
     }
 
     /// Records that the node starts in `quantum`.

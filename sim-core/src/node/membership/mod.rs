@@ -3,7 +3,7 @@
 //! This is SWIM (Das, Gupta and Motivala 2002) as HashiCorp's memberlist implements it, optionally
 //! with Lifeguard (Dadgar, Phillips and Currey 2017). The module performs no I/O and has no clock.
 //! The caller invokes [`Membership::handle`] for each message and then [`Membership::tick`], and
-//! both write to an [`Output`]. All times are in quanta.
+//! both write to a [`MembershipOutput`]. All times are in quanta.
 //!
 //! * **Join.** A node that knows only its seeds sends them a `Join`. They respond with their full
 //!   member lists.

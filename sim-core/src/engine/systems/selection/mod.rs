@@ -170,7 +170,7 @@ pub(in crate::engine) struct Nodes<'a> {
     pub counters: &'a mut [NodeCounters],
 }
 
-/// One row of [`Nodes`].
+/// One row of [`NodeColumns`].
 pub(in crate::engine) struct Node<'a> {
     wakeup: &'a mut NextWakeup,
     view: &'a mut View,
@@ -235,7 +235,7 @@ macro_rules! balancer_step {
             policy: $policy,
             setup: $shared.setup,
             start_ns: $shared.start_ns,
-            freshness: if $has_panic_mode && $node.health.panics {
+            freshness: if $has_panic_mode && $node.health.in_panic_mode {
                 &Freshness::ALL
             } else {
                 $shared.freshness
@@ -304,7 +304,8 @@ fn step_balancer(
         step.run_general_loop(due, &arrivals, is_boundary);
     } else {
         with_policy!(&mut *node.index, policy => {
-            balancer_step!(shared, id, node, worker, policy, panic_mode: false).run_fast_path(due, &arrivals);
+            balancer_step!(shared, id, node, worker, policy, panic_mode: false)
+                .run_fast_path(due, &arrivals);
         });
     }
 

@@ -44,7 +44,8 @@ pub fn on_response_fast(
 ) {
     let (id, node) = (response.node, nodes.get(response.node as usize));
     with_policy!(node.index, policy => {
-        balancer_step!(shared, id, node, worker, policy, panic_mode: false).on_single_response(response);
+        balancer_step!(shared, id, node, worker, policy, panic_mode: false)
+            .on_single_response(response);
     });
 }
 
@@ -61,7 +62,8 @@ pub fn on_arrival_fast(
     let arrival = node.traffic.take();
     node.counters.arrive(shared.setup, arrival.at_ns);
     with_policy!(node.index, policy => {
-        balancer_step!(shared, id, node, worker, policy, panic_mode: false).on_single_arrival(arrival)
+        balancer_step!(shared, id, node, worker, policy, panic_mode: false)
+            .on_single_arrival(arrival)
     })
 }
 
