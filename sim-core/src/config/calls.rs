@@ -1,54 +1,61 @@
-//! `calls` of a group of servers: what their requests need of a fleet behind, and what that costs.
+//! The `servers.N.calls` table: the calls that each request makes to a dependency, and their effect
+//! on capacity.
 
 use std::collections::BTreeMap;
 
 use super::{Arrivals, FleetBehind, Scenario, ServerGroup, no_keys};
 use crate::document::prelude::*;
+use crate::document::reader::CallCost;
 
 settings! {
-    /// A request that has done its own work calls the fleet behind, and keeps its slot until the answer. It needs no processor
-    /// meanwhile.
+    /// Calls to a dependency. A request makes them after its own work. It keeps its slot until they
+    /// return, but uses no CPU in the meantime.
     pub struct CallsConfig {
-        /// The fleet behind that each request calls when its own work is done: a [fleet.NAME]. calls = "NAME" is short for it.
+        /// The dependency, a `[fleet.NAME]`, that each request calls after its own work. `calls =
+        /// "NAME"` is short for this key.
         "fleet" => fleet: String = "database".to_owned(), Text("the name of a [fleet.NAME]"), "required";
-        /// Calls of a request, one after the other; of 0.3, three of ten requests make one. More: more load behind.
+        /// Mean number of sequential calls per request. With 0.3, 30% of requests make one call.
         "each" => each: f64 = 1.0, above(0.0).to(1000.0);
-        /// Most calls that a server has under way: its pool of connections, or its circuit breaker. Lower: less load behind at
-        /// once, and requests wait or fail.
+        /// Maximum calls in flight per server, such as the size of its connection pool or its
+        /// circuit breaker limit.
         "limit" => limit: Option<u32> = None, Or("unlimited", count(1..).of("calls"));
-        /// What a call does when there are so many. wait: it waits for one to end, in the slot of its request. fail: its request
-        /// fails at once.
+        /// What a call does at the `limit`. `wait`: it queues while its request occupies the
+        /// server. `fail`: its request fails immediately.
         "when_full" => when_full: WhenBusy = WhenBusy::Wait, OneOf;
-        /// What the server answers when a call has failed. false: an error of its own, as an application does. true: what it
-        /// was told, as a proxy does: a load balancer in front may ask another one when it is `full`.
+        /// Whether a failed call's error is passed on unchanged, as by a proxy, so that the caller
+        /// can retry on `full`. Otherwise the server returns its own error, as an application does.
         "passes_errors" => passes_errors: bool = false, Flag, "false; true where nothing says what the servers can do";
-        /// Mean latency of a call while nothing waits [ns].
+        /// Mean latency of a call when nothing is queued. Derived from the dependency.
         latency_ns: f64 = 0.0, no_keys;
-        /// Calls that the fleet behind can serve.
+        /// Calls per second that the dependency can serve. Derived from the dependency.
         capacity_per_s: f64 = f64::INFINITY, no_keys;
     }
 
+    /// What a call does when its server already has the maximum number in flight.
     #[derive(Copy, Eq)]
     pub enum WhenBusy {
+        /// It waits for another call to end.
         "wait" => Wait;
+        /// Its request fails immediately.
         "fail" => Fail;
     }
 }
 
 impl CallsConfig {
-    /// `costs`: of each fleet behind, as [`Scenario::cost_of_calls`] has them.
-    pub(super) fn learn(&mut self, costs: &BTreeMap<String, [f64; 2]>) {
-        if let Some(&costs) = costs.get(&self.fleet) {
-            [self.latency_ns, self.capacity_per_s] = costs;
+    /// Copies the latency and capacity of the called dependency from `costs`, if it is listed.
+    pub(super) fn learn(&mut self, costs: &BTreeMap<String, CallCost>) {
+        if let Some(cost) = costs.get(&self.fleet) {
+            self.latency_ns = cost.latency_ns;
+            self.capacity_per_s = cost.capacity_per_s;
         }
     }
 
-    /// How long a request keeps its slot for its calls [ns].
+    /// Returns the mean time for which a request holds its slot while it waits for calls.
     pub(super) fn wait_ns(&self) -> f64 {
         self.each * self.latency_ns
     }
 
-    /// What a server serves a second that could serve so much if others were quick.
+    /// Caps a server's throughput `per_s` at the rate that its limit on calls in flight allows.
     pub(super) fn limited(&self, per_s: f64) -> f64 {
         self.limit.map_or(per_s, |limit| {
             per_s.min(f64::from(limit) * 1e9 / self.wait_ns())
@@ -56,12 +63,14 @@ impl CallsConfig {
     }
 }
 
-/// What groups serve a second together. Each comes with what it could serve if the fleets behind were large enough.
+/// Returns the combined capacity of `groups` in requests per second, limited by their dependencies.
+///
+/// Each group is paired with the capacity that it would have if its dependencies had no limit.
 pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, f64)>) -> f64 {
     let mut calls: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
-    let mut all = 0.0;
+    let mut total = 0.0;
     for (group, per_s) in groups {
-        all += per_s;
+        total += per_s;
         if let Some(CallsConfig {
             fleet,
             each,
@@ -72,35 +81,35 @@ pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, 
             calls.entry(fleet).or_insert((0.0, *capacity_per_s)).0 += each * per_s;
         }
     }
-    // Each fleet behind can serve so many requests of this one.
+    // Convert each dependency's capacity from calls to requests of this fleet.
     let served = calls
         .values()
-        .map(|(called, capacity)| capacity / (called / all));
-    served.fold(all, f64::min)
+        .map(|(called, capacity)| capacity / (called / total));
+    served.fold(total, f64::min)
 }
 
 impl Scenario {
-    /// For a server in front: mean latency while nothing waits [ns], and calls that can be served a second.
-    pub(super) fn cost_of_calls(&self) -> [f64; 2] {
+    /// Returns the cost of calling this fleet as a dependency.
+    pub(super) fn cost_of_calls(&self) -> CallCost {
         let network_ns = self.network.round_trip_ns() + self.hop_ns() as f64;
-        [self.service_ns_mean() + network_ns, self.capacity_per_s()]
+        CallCost { latency_ns: self.service_ns_mean() + network_ns, capacity_per_s: self.capacity_per_s() }
     }
 
-    /// Works out anew how many calls each fleet behind is to expect, after the load in front has changed.
+    /// Recomputes the expected arrival rate of each dependency. Call it after changing the load.
     pub fn expect_calls(&mut self) {
-        for place in 0..self.behind.len() {
-            let FleetBehind { name, caller, .. } = &self.behind[place];
+        for index in 0..self.behind.len() {
+            let FleetBehind { name, caller, .. } = &self.behind[index];
             let calling = caller
                 .checked_sub(1)
-                .map(|place| &self.behind[place].scenario);
+                .map(|index| &self.behind[index].scenario);
             let rate = calling.unwrap_or(self).calls_per_s(name);
-            self.behind[place].scenario.workload.arrivals = Arrivals::Poisson { rate };
+            self.behind[index].scenario.workload.arrivals = Arrivals::Poisson { rate };
         }
     }
 
-    /// Calls of a fleet behind that are to be expected in a second.
+    /// Returns the expected rate of calls from this fleet to the dependency called `fleet`.
     pub(super) fn calls_per_s(&self, fleet: &str) -> f64 {
-        // Most policies send each server as many.
+        // Assume that every server gets the same traffic, as it does under most policies.
         let share = |group: &ServerGroup| f64::from(group.count);
         let calls = self.servers.iter().filter_map(|group| {
             let calls = group

@@ -1,8 +1,8 @@
-//! `[chaos]`: random faults.
+//! The `[chaos]` table: random faults.
 //!
-//! They start as a Poisson process. Each hits one server or load balancer for an exponential time. A fault that
-//! collides with an earlier one is left out after all its random numbers were drawn, so that the later ones stay the
-//! same.
+//! Faults start as a Poisson process. Each affects one server or load balancer for an exponentially
+//! distributed time. A fault that conflicts with an earlier one is dropped only after all of its
+//! random numbers are drawn, so that later faults are unaffected.
 
 use super::faults::{Fault, FaultKind, Inconsistency, Side, Slowdown};
 use super::{Scenario, Targets};
@@ -12,22 +12,24 @@ use crate::base::ziggurat::Exponential;
 use crate::document::prelude::*;
 
 settings! {
-    /// Every replication has other faults.
+    /// A campaign of random faults. Each replication gets different ones.
     pub struct ChaosConfig {
-        /// Mean faults a second of a random campaign (Poisson), each on one target. Higher: more breaks at once.
+        /// Mean rate of random faults (a Poisson process). Each fault affects one server or load
+        /// balancer.
         "rate" => rate: f64 = 0.5, Rate("faults", "faults/time", "above 0", above(0.0)), "required";
-        /// What breaks, each as likely as any other.
+        /// Kinds of fault to draw from, all equally likely.
         "kinds" => kinds: Vec<FaultKind> = ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
-            Within("kinds of fault, without add, remove, restart, node_join and others that do not last", Several(KIND)), "required";
-        /// Mean time a fault lasts; exponential. Longer: more breaks at once.
+            Within("kinds of fault, without add, remove, restart, node_join and others that do not last", Several(FAULT_KIND)), "required";
+        /// Mean duration of a fault (exponentially distributed).
         "for" => for_ns: Nanos = SECOND, INTERVAL;
-        /// Seed of the campaign. Another seed is another campaign on the same requests.
+        /// Seed for the random faults. Changing it gives different faults for the same requests.
         "seed" => seed: Option<u64> = None, optional(Within("0 to 2^64 - 1", count(..))), "seed";
         }
 }
 
-/// The name of a kind of fault that ends by itself. [`single`] has its parameters.
-const KIND: Special<FaultKind> = Special("", "", read_kind, |kind| Written::text(kind.word()));
+/// The name of a fault kind that accepts a duration. [`with_single_target`] supplies its
+/// parameters.
+const FAULT_KIND: Special<FaultKind> = Special("", "", read_kind, |kind| Written::text(kind.word()));
 
 fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKind> {
     let kinds = FaultKind::WORDS
@@ -39,16 +41,16 @@ fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKi
     FaultKind::named(word(reader, item, words)?)
 }
 
-/// The faults of a replication: those of the scenario, then random ones.
+/// Returns the faults of one replication: the scheduled ones, followed by the random ones.
 pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
     let mut faults = scenario.faults.clone();
     let Some(chaos) = &scenario.chaos else {
         return faults;
     };
-    let mut hits: Vec<_> = faults
+    let mut all_target_ids: Vec<_> = faults
         .iter()
         .enumerate()
-        .map(|(i, fault)| fault.hit(scenario, i))
+        .map(|(index, fault)| fault.hit(scenario, index))
         .collect();
     let mut stream = stream(
         chaos.seed.unwrap_or(scenario.seed),
@@ -70,9 +72,9 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
             scenario.nodes.count
         };
         let target = below(&mut stream, total);
-        let lasts_ns = exponential.draw(&mut stream) * chaos.for_ns as f64;
-        let for_ns = (lasts_ns as Nanos).max(scenario.engine.quantum_ns);
-        let Some(kind) = single(scenario, kind, target, for_ns) else {
+        let drawn_ns = exponential.draw(&mut stream) * chaos.for_ns as f64;
+        let for_ns = (drawn_ns as Nanos).max(scenario.engine.quantum_ns);
+        let Some(kind) = with_single_target(scenario, kind, target, for_ns) else {
             continue;
         };
         let fault = Fault {
@@ -80,17 +82,18 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
             for_ns: Some(for_ns),
             kind,
         };
-        let hit = fault.hit(scenario, faults.len());
-        let mut met = faults.iter().zip(&hits);
-        if !met.any(|(other, other_hit)| fault.collides(&hit, other, other_hit)) {
+        let target_ids = fault.hit(scenario, faults.len());
+        let mut earlier = faults.iter().zip(&all_target_ids);
+        if !earlier.any(|(other, other_target_ids)| fault.collides(&target_ids, other, other_target_ids)) {
             faults.push(fault);
-            hits.push(hit);
+            all_target_ids.push(target_ids);
         }
     }
 }
 
-/// `None` if the time or the fleet is too small for this kind.
-fn single(scenario: &Scenario, kind: &FaultKind, target: u32, for_ns: Nanos) -> Option<FaultKind> {
+/// Builds a fault of the given kind for one target. Returns `None` if the duration is too short or
+/// the fleet too small for that kind.
+fn with_single_target(scenario: &Scenario, kind: &FaultKind, target: u32, for_ns: Nanos) -> Option<FaultKind> {
     let servers = Targets::Ids(target..target + 1);
     let nodes = servers.clone();
     let heartbeat = &scenario.heartbeat;
@@ -151,7 +154,7 @@ fn single(scenario: &Scenario, kind: &FaultKind, target: u32, for_ns: Nanos) -> 
                 nodes: Some(nodes),
                 servers: None,
             };
-            // The node is on both sides, but it has no link to itself.
+            // The target is on both sides, which is harmless because it has no link to itself.
             let all = Targets::Ids(0..scenario.nodes.count);
             FaultKind::Partition {
                 a: side(nodes),

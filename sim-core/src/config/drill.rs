@@ -1,4 +1,4 @@
-//! `[drill]`: accidents besides the usual ones, and those that must do no harm. `lbsim drill` simulates them.
+//! The `[drill]` table and the built-in failure tests that `lbsim drill` runs.
 
 use std::sync::LazyLock;
 
@@ -9,29 +9,34 @@ use crate::base::time::{Nanos, SECOND};
 use crate::document::prelude::*;
 
 settings! {
+    /// Custom and required failure tests.
     pub struct DrillConfig {
-        /// Accidents by name: `lbsim drill` fails if one of them breaks the objective. No effect on results.
+        /// Names of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
+        /// Does not affect results.
         "must" => must: Vec<String> = Vec::new(), Brief("", "[\"a server dies\"], names of accidents", Several(Text("a name")));
+        /// Custom tests. One with the name of a built-in test replaces it.
         "accidents" => accidents: Vec<Accident> = Vec::new(), Tables;
     }
 
-    /// What happens to a fleet, as settings that are laid over its scenario.
+    /// A failure test: faults and settings that are applied to a scenario for a limited time.
     pub struct Accident {
-        /// What happens, in a few words.
+        /// Name of the test: a short description of what happens.
         "name" => name: String = "a cache dies".to_owned(), Text("a few words"), "required";
-        /// How long it lasts. Longer: what has been noticed counts for less.
+        /// Duration of the failure. In a longer test, the time until detection has less weight.
         "lasts" => lasts_ns: Nanos = 20 * SECOND, POSITIVE_TIME;
-        /// What the objective judges. after: only what comes after it, for as long as an accident usually lasts, because nothing
-        /// helps before: something fails that all servers need.
+        /// Period that is checked against the SLO. `all`: from the start of the failure. `after`:
+        /// only the recovery, for the default test duration; use it for outages that no load
+        /// balancer can mask.
         "counts" => counts_after: bool = false, Words(&[("all", false), ("after", true)]);
-        /// So many times the usual requests arrive meanwhile. For hours: `lbsim compare fleet.toml --traffic 1.5x,2x`.
+        /// Factor applied to the request rate during the test. For sustained load, use `lbsim
+        /// compare fleet.toml --traffic 1.5x,2x`.
         "traffic" => traffic: f64 = 1.0, above(0.0).to(1e3);
-        /// The fleet whose servers the faults hit.
+        /// Dependency whose servers the faults affect.
         "fleet" => fleet: Option<String> = None, optional(Text("the name of a [fleet.NAME]")), "the one in front";
-        /// The same as `[[faults]]`, but for the times: `at` counts from the beginning of the accident, and both it and
-        /// `for` may be left out.
+        /// Faults in the format of `[[faults]]`, except that `at` counts from the start of the test
+        /// and both `at` and `for` are optional.
         "faults" => faults: Vec<Table> = Vec::new(), FAULTS, "none";
-        /// Other keys of the scenario, and their values meanwhile.
+        /// Other scenario keys to override in this test.
         "set" => settings: Vec<(String, String)> = Vec::new(),
             Brief("", "{ \"workload.timeout\" = \"1s\" }", ByName(as_written(""))), "none";
         => Self::check;
@@ -46,18 +51,22 @@ settings! {
         "other" => Other;
     }
 
-    /// A part of the load balancer configuration that a recommendation must leave as it is.
+    /// A part of the load balancer configuration that a recommendation must not change.
     #[derive(Copy, Eq)]
     pub enum KeptSetting {
+        /// The load-balancing policy.
         "policy" => Policy;
+        /// Active health checks.
         "health_checks" => HealthChecks;
+        /// The retry policy.
         "retries" => Retries;
+        /// The timeout of a single attempt.
         "attempt_timeout" => AttemptTimeout;
     }
 }
 
 impl Accident {
-    /// Nothing happens.
+    /// Returns the baseline test, in which nothing fails.
     pub fn calm(lasts_ns: Nanos) -> Self {
         let (name, faults, settings) = (String::new(), Vec::new(), Vec::new());
         Self {
@@ -77,7 +86,7 @@ impl Accident {
         checker.check(!self.settings.iter().any(is_policy), "set", &[], message);
     }
 
-    /// The kinds of its faults, with the parameters of an example.
+    /// Returns the kind of each fault in the test. The parameters are defaults, not the test's own.
     pub fn kinds(&self) -> impl Iterator<Item = FaultKind> {
         self.faults
             .iter()
@@ -86,18 +95,19 @@ impl Accident {
     }
 }
 
-/// The usual accidents. In braces stands what depends on the fleet.
+/// The built-in failure tests. Their `{placeholders}` are filled in for each fleet.
 pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
     let root = Node::built_in(include_str!("accidents.toml"));
     let mut reader = SettingsReader::default();
     let read = |reader: &mut SettingsReader<'_>, item: &Item<'_>| Tables.read(reader, item);
-    let accidents = Section::root(&root).read(&mut reader, "accidents", read);
-    accidents
+    let tests = Section::root(&root).read(&mut reader, "accidents", read);
+    tests
         .filter(|_| reader.errors.is_empty())
-        .expect("accidents")
+        .expect("the built-in failure tests are valid")
 });
 
-/// Faults as they are written: their times may be missing, and words in braces stand for parts of the fleet.
+/// A list of faults kept as plain TOML, because times may be missing and placeholders are not
+/// filled in yet.
 const FAULTS: Special<Vec<Table>> = Special(
     "",
     "[{ crash = { servers = \"10%\" } }]",
@@ -127,7 +137,8 @@ fn write_faults(faults: &[Table]) -> Written {
     }
 }
 
-/// Any value, as TOML. What it is laid over says whether it is right.
+/// Returns a value type that keeps any value as TOML text. The value is validated when it is
+/// applied to a scenario.
 pub(super) fn as_written(range: &'static str) -> Special<String> {
     let write = |value: &String| Written::Value(value.clone());
     Special(
@@ -142,13 +153,13 @@ pub(super) fn as_written(range: &'static str) -> Special<String> {
 mod tests {
     use crate::tests::fleet;
 
-    /// A group may be called after a fault.
+    /// A group named `restart` must not be mistaken for a `restart` fault.
     #[test]
-    fn an_accident_has_the_kinds_of_its_faults() {
+    fn kinds_lists_only_the_faults_of_a_test() {
         let faults = "[{ slow = { servers = 'restart', factor = 2 } }]";
-        let accident = format!("[{{ name = 'x', faults = {faults} }}]");
+        let test = format!("[{{ name = 'x', faults = {faults} }}]");
         let scenario = fleet(&format!(
-            "servers.0.name = 'restart'\ndrill.accidents = {accident}"
+            "servers.0.name = 'restart'\ndrill.accidents = {test}"
         ));
         let kinds: Vec<&str> = scenario.drill.accidents[0]
             .kinds()

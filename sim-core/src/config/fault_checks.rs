@@ -1,4 +1,4 @@
-//! Checks of faults that need the whole scenario.
+//! Validation of faults against the rest of the scenario.
 
 use std::ops::Range;
 
@@ -8,9 +8,10 @@ use super::{Arrivals, Fault, FaultKind, Scenario, Side, Slowdown};
 use crate::base::time::seconds;
 use crate::document::prelude::*;
 
-/// Most crashes of one flapping fault, and most random faults.
-const REPEATS_MAX: u64 = 100_000;
+/// Maximum number of crashes from one `flap` fault, and of random faults in a run.
+const MAX_REPEATS: u64 = 100_000;
 
+/// Validates all scheduled and random faults.
 pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
     let Scenario {
         faults,
@@ -18,26 +19,27 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
         nodes,
         ..
     } = scenario;
-    let is_sound = checker.limits.servers_ever <= SERVERS_MAX
+    // Targets can be resolved only if the fleet has a valid size.
+    let has_valid_size = checker.limits.servers_ever <= SERVERS_MAX
         && nodes.count > 0
         && servers.iter().any(|group| group.count > 0);
     let mut names: Vec<_> = servers
         .iter()
         .filter_map(|group| group.name.as_ref())
         .collect();
-    let hit = |(index, fault): (usize, &Fault)| {
-        if is_sound {
+    let target_ids = |(index, fault): (usize, &Fault)| {
+        if has_valid_size {
             fault.hit(scenario, index)
         } else {
             Vec::new()
         }
     };
-    let hits: Vec<_> = faults.iter().enumerate().map(hit).collect();
+    let all_target_ids: Vec<_> = faults.iter().enumerate().map(target_ids).collect();
     for (index, fault) in faults.iter().enumerate() {
         checker.below(&format!("faults.{index}"), |checker| {
-            time(scenario, fault, checker);
+            check_timing(scenario, fault, checker);
             checker.below(fault.kind.name(), |checker| {
-                effect(scenario, fault, checker);
+                check_effect(scenario, fault, checker);
                 if let FaultKind::Add { group } = &fault.kind
                     && let Some(name) = &group.name
                 {
@@ -45,16 +47,17 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
                     checker.check(is_new, "name", &[], "is the name of another group");
                     names.push(name);
                 }
-                presence(scenario, &hits, index, checker);
-                collision(scenario, &hits, index, checker);
-                autoscaled(scenario, fault, &hits[index], checker);
+                check_targets_exist(scenario, &all_target_ids, index, checker);
+                check_conflicts(scenario, &all_target_ids, index, checker);
+                check_not_autoscaled(scenario, fault, &all_target_ids[index], checker);
             });
         });
     }
-    campaign(scenario, checker);
+    check_chaos(scenario, checker);
 }
 
-fn time(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
+/// Checks the start time and the duration.
+fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
     let message = format_args!(
         "the run's arrivals are over by then; allowed: below the duration, {}",
         format_duration(scenario.duration_ns)
@@ -75,7 +78,8 @@ fn time(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
     checker.check(fault.for_ns.is_none(), "for", &[], message);
 }
 
-fn effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
+/// Checks that the fault's parameters are usable and have an effect.
+fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
     match &fault.kind {
         FaultKind::Flap { period_ns, up, .. } => {
             let quantum_ns = scenario.engine.quantum_ns;
@@ -85,14 +89,14 @@ fn effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
                  allowed: up and down for at least {} each",
                 format_duration(quantum_ns)
             );
-            let is_long = shorter_ns >= quantum_ns as f64;
-            checker.check(is_long, "period", &["up", "engine", "network"], message);
+            let is_long_enough = shorter_ns >= quantum_ns as f64;
+            checker.check(is_long_enough, "period", &["up", "engine", "network"], message);
             let repeats =
                 scenario.duration_ns.saturating_add(scenario.drain_ns) / (*period_ns).max(1);
             let message =
-                format_args!("makes {repeats} crashes in the run; allowed: at most {REPEATS_MAX}");
+                format_args!("makes {repeats} crashes in the run; allowed: at most {MAX_REPEATS}");
             checker.check(
-                repeats <= REPEATS_MAX,
+                repeats <= MAX_REPEATS,
                 "period",
                 &["duration", "drain"],
                 message,
@@ -130,44 +134,45 @@ fn effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             checker.check(a.nodes.is_some() || b.nodes.is_some(), "", &[], message);
             let splits = |from: &Side, to: &Side| from.nodes.is_some() && to.servers.is_some();
             if splits(a, b) || splits(b, a) {
-                timeout(scenario, "", checker);
+                check_has_timeout(scenario, "", checker);
             }
         }
         _ => {}
     }
 }
 
-/// A request that is lost in a partition ends only with a timeout.
-fn timeout(scenario: &Scenario, key: &str, checker: &mut Checker) {
+/// Checks that requests have a timeout, because nothing else ends a request that is lost in a
+/// partition.
+fn check_has_timeout(scenario: &Scenario, key: &str, checker: &mut Checker) {
     let message = "keeps nodes from servers, and a request sent across would wait for ever; \
                    help: write workload.timeout = \"1s\", say";
     let has_timeout = scenario.workload.attempts.deadline_ns().is_some();
     checker.check(has_timeout, key, &["workload.timeout"], message);
 }
 
-/// Checks that the servers of a fault exist at that time.
-fn presence(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checker: &mut Checker) {
-    let (fault, hit) = (&scenario.faults[index], &hits[index]);
-    if !fault.kind.hits_servers() || hit.is_empty() {
+/// Checks that the targeted servers exist when the fault starts.
+fn check_targets_exist(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], index: usize, checker: &mut Checker) {
+    let (fault, target_ids) = (&scenario.faults[index], &all_target_ids[index]);
+    if !fault.kind.hits_servers() || target_ids.is_empty() {
         return;
     }
     let mut first = scenario.configured_count();
-    for (number, other) in scenario.faults.iter().enumerate() {
-        let said = || (format!("faults.{number}"), format_duration(other.at_ns));
+    for (other_index, other) in scenario.faults.iter().enumerate() {
+        let key_and_time = || (format!("faults.{other_index}"), format_duration(other.at_ns));
         match &other.kind {
             FaultKind::Add { group } => {
-                let (added, (name, at)) = (first..first.saturating_add(group.count), said());
+                let (added, (name, at)) = (first..first.saturating_add(group.count), key_and_time());
                 first = added.end;
                 let message =
                     format!("some of these come only with {name}; allowed: {added:?} from {at} on");
-                let is_early = fault.at_ns < other.at_ns && overlap(hit, &[added]);
+                let is_early = fault.at_ns < other.at_ns && overlap(target_ids, &[added]);
                 checker.check(!is_early, "servers", &[&format!("{name}.at")], message);
             }
             FaultKind::Remove { .. } => {
-                let (name, at) = said();
+                let (name, at) = key_and_time();
                 let message = format!("some of these are removed by {name}; allowed: before {at}");
                 let is_late =
-                    (fault.at_ns, index) > (other.at_ns, number) && overlap(hit, &hits[number]);
+                    (fault.at_ns, index) > (other.at_ns, other_index) && overlap(target_ids, &all_target_ids[other_index]);
                 checker.check(!is_late, "servers", &[&name], message);
             }
             _ => {}
@@ -175,33 +180,33 @@ fn presence(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checker
     }
 }
 
-/// Checks that no autoscaler decides the same.
-fn autoscaled(scenario: &Scenario, fault: &Fault, hit: &[Range<u32>], checker: &mut Checker) {
+/// Checks that the fault does not drain, remove or restart servers that an autoscaler manages.
+fn check_not_autoscaled(scenario: &Scenario, fault: &Fault, target_ids: &[Range<u32>], checker: &mut Checker) {
     let mut scaled = scenario
         .groups_by_id()
         .filter(|(_, group)| group.autoscale.is_some());
-    let is_hit = fault.kind.sets_stage() && scaled.any(|(ids, _)| overlap(hit, &[ids]));
+    let is_autoscaled = fault.kind.sets_stage() && scaled.any(|(ids, _)| overlap(target_ids, &[ids]));
     let message = "some of these are added and removed by an autoscaler; \
                    help: name servers of another group, or take `autoscale` out of theirs";
-    checker.check(!is_hit, "servers", &["servers.N.autoscale"], message);
+    checker.check(!is_autoscaled, "servers", &["servers.N.autoscale"], message);
 }
 
-/// Checks that no earlier fault changes the same of a target at the same time.
-fn collision(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checker: &mut Checker) {
+/// Checks that no earlier fault changes the same aspect of a target at the same time.
+fn check_conflicts(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], index: usize, checker: &mut Checker) {
     let fault = &scenario.faults[index];
-    let mut earlier = scenario.faults.iter().zip(hits).take(index);
-    let collides = |(other, hit): (&Fault, &Vec<_>)| fault.collides(&hits[index], other, hit);
+    let mut earlier = scenario.faults.iter().zip(all_target_ids).take(index);
+    let collides = |(other, target_ids): (&Fault, &Vec<_>)| fault.collides(&all_target_ids[index], other, target_ids);
     let Some(other) = earlier.position(collides) else {
         return;
     };
-    let done = match fault.kind {
+    let state = match fault.kind {
         FaultKind::Crash { .. } | FaultKind::Flap { .. } => "down",
         FaultKind::Slow { .. } => "slow",
         _ => "changed in the same way",
     };
     let other = format!("faults.{other}");
     let message = format_args!(
-        "some of these are {done} already, by {other}; \
+        "some of these are {state} already, by {other}; \
          help: let the earlier fault end first, or name others"
     );
     let key = if fault.kind.hits_servers() {
@@ -212,13 +217,14 @@ fn collision(scenario: &Scenario, hits: &[Vec<Range<u32>>], index: usize, checke
     checker.check(false, key, &[&other], message);
 }
 
-fn campaign(scenario: &Scenario, checker: &mut Checker) {
+/// Checks the `[chaos]` table.
+fn check_chaos(scenario: &Scenario, checker: &mut Checker) {
     let Some(chaos) = &scenario.chaos else { return };
     let faults = chaos.rate * seconds(scenario.duration_ns);
     let message =
-        format_args!("makes {faults:.0} faults in the run; allowed: at most {REPEATS_MAX}");
+        format_args!("makes {faults:.0} faults in the run; allowed: at most {MAX_REPEATS}");
     checker.check(
-        faults <= REPEATS_MAX as f64,
+        faults <= MAX_REPEATS as f64,
         "chaos.rate",
         &["duration"],
         message,
@@ -227,13 +233,13 @@ fn campaign(scenario: &Scenario, checker: &mut Checker) {
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
     let message = "drain servers that an autoscaler adds and removes; \
                    help: take drain out, or `autoscale` out of the servers";
-    let fine = !(scenario.is_scaled() && chaos.kinds.iter().any(FaultKind::sets_stage));
-    checker.check(fine, "chaos.kinds", &["servers.N.autoscale"], message);
+    let is_valid = !(scenario.is_scaled() && chaos.kinds.iter().any(FaultKind::sets_stage));
+    checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);
     if chaos
         .kinds
         .iter()
         .any(|kind| matches!(kind, FaultKind::Partition { .. }))
     {
-        timeout(scenario, "chaos.kinds", checker);
+        check_has_timeout(scenario, "chaos.kinds", checker);
     }
 }

@@ -1,7 +1,9 @@
-//! When faults change servers, heartbeats, load balancers and links.
+//! Turns a scenario's faults into a schedule of changes to servers, heartbeats, load balancers and
+//! links.
 //!
-//! Every change happens at a multiple of the quantum. At one moment faults end before others start, so that a fault may
-//! start when another ends. Otherwise the order is that of the scenario.
+//! Every change happens on a quantum boundary. Within one quantum, faults end before others start,
+//! so a fault can start exactly when another ends. Otherwise changes keep the order of the
+//! scenario.
 
 use std::collections::BTreeMap;
 use std::iter::successors;
@@ -12,85 +14,100 @@ use super::{FaultKind, Inconsistency, Scenario, Side, Slowdown, Targets, all_fau
 use crate::base::time::Nanos;
 use crate::base::time_grid::Ticks;
 
-/// All changes of a run, each list in order of time.
+/// All changes that faults make during a run. Each list of changes is sorted by time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
+    /// Changes to servers.
     pub servers: Vec<Planned<Change>>,
-    /// When servers that stop in peace close their connections, by server [ns].
-    goodbyes: Vec<(u32, Nanos)>,
+    /// `(server, time in nanoseconds)` of each graceful closing of a server's connections, sorted.
+    graceful_closes: Vec<(u32, Nanos)>,
+    /// Changes to the heartbeats of servers.
     pub reports: Vec<Planned<ReportChange>>,
+    /// Changes to load balancers.
     pub nodes: Vec<Planned<NodeChange>>,
+    /// Starts and ends of partitions.
     pub links: Vec<PlannedCut>,
-    /// [`PlannedCut::partition`] is an index into them.
+    /// The partitions that [`PlannedCut::partition`] refers to.
     pub partitions: Vec<Partition>,
+    /// Moments at which all clients reconnect.
     pub reconnects: Vec<Reconnect>,
-    /// How many each server refuses.
+    /// Bursts of bad requests. The change is the number of requests in the burst.
     pub bad_requests: Vec<Planned<u32>>,
 }
 
-/// As in [`FaultKind::Reconnect`].
+/// A moment at which all connections are closed. See [`FaultKind::Reconnect`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reconnect {
+    /// When the connections are closed.
     pub at_ns: Nanos,
+    /// Number of clients that reconnect.
     pub clients: u32,
+    /// Period over which they reconnect.
     pub within_ns: Nanos,
 }
 
-/// A change of the servers or load balancers `first..end`.
+/// A scheduled change to the servers or load balancers with IDs `first..end`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned<C> {
-    /// Time [quanta].
+    /// Time of the change, in quanta.
     pub quantum: u64,
+    /// The first affected ID.
     pub first: u32,
+    /// One past the last affected ID.
     pub end: u32,
+    /// What changes.
     pub change: C,
 }
 
-/// A change of a server.
+/// A change to a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Change {
-    /// Requests in the server are lost.
+    /// The server crashes and loses its requests.
     Crash(End),
+    /// The server comes back after a crash.
     Recover,
-    /// For requests that start service from now on.
+    /// Requests that start service from now on are slowed down.
     Slow(Slowdown),
     /// Ends `Slow`.
     Heal,
-    /// This share of the requests gets an error at once, and of the health checks, unless they pass.
+    /// The server starts returning immediate errors.
     FailFast {
+        /// Fraction of the requests that fail.
         share: f64,
+        /// Whether health checks still pass. Otherwise they fail like requests.
         passes_checks: bool,
     },
     /// Ends `FailFast`.
     Sound,
+    /// Sets the number of requests that the server can serve concurrently.
     Slots(u32),
-    /// Ends `Slots`.
+    /// Restores the configured capacity.
     AllSlots,
-    /// A new server. It may have the id of one that has left.
+    /// A new server starts. It can reuse the ID of one that has left.
     Join,
     /// The server announces that it wants no new requests.
     Drain,
     /// Ends `Drain`.
     Resume,
-    /// Like `Drain`, for good.
+    /// The server drains in order to leave permanently.
     Leave,
-    /// The server is told to stop: it serves on, and fails its health checks.
+    /// The server is told to stop. It keeps serving but fails its health checks.
     Stop,
-    /// The server refuses new requests, and finishes the others.
+    /// The server refuses new requests and finishes the ones it has.
     Close,
-    /// A new process takes the place of a closed one.
+    /// A new process replaces the one that was closed or killed.
     Open,
 }
 
-/// What load balancers see of a server that has crashed.
+/// How a crashed server appears to load balancers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum End {
-    /// Its connections are reset, and new ones refused.
+    /// Its connections are reset, and new ones are refused.
     #[default]
     Refusing,
-    /// It accepts connections, and nothing else comes.
+    /// It accepts connections but never responds.
     Hanging,
-    /// With its machine: nobody accepts connections, until the load balancer gives up.
+    /// Its host is unreachable, so connection attempts hang until they time out.
     Vanished,
 }
 
@@ -104,73 +121,85 @@ impl End {
     }
 }
 
-/// A change of the heartbeats of a server.
+/// A change to the heartbeats of a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ReportChange {
-    /// Probability.
+    /// Sets the probability that a heartbeat is lost.
     Loss(f64),
-    /// [ns].
+    /// Sets the extra delay of heartbeats, in nanoseconds.
     Delay(Nanos),
-    /// Factors of the load and of the latency.
+    /// Sets the factors applied to the reported load and latency, in that order. `None` ends the
+    /// fault.
     Lie(Option<[f64; 2]>),
-    /// With the share of such heartbeats.
+    /// Sets the kind of inconsistency and the fraction of heartbeats that have it. `None` ends the
+    /// fault.
     Inconsistent(Option<(Inconsistency, f64)>),
 }
 
-/// A change of a load balancer.
+/// A change to a load balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeChange {
+    /// It crashes and loses its requests.
     Crash,
-    /// With an empty view.
+    /// It comes back after a crash, with an empty view.
     Recover,
-    /// After telling the others.
+    /// It notifies its peers and leaves.
     Leave,
-    /// For the first time or again.
+    /// It joins for the first time, or rejoins after leaving.
     Join,
 }
 
-/// Start or end of a partition.
+/// The start or end of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedCut {
-    /// Time [quanta].
+    /// Time of the change, in quanta.
     pub quantum: u64,
+    /// Index into [`FaultSchedule::partitions`].
     pub partition: u32,
+    /// Whether the partition starts rather than ends.
     pub begins: bool,
 }
 
-/// Added to the number of a partition for its second side, so that both sides have different random numbers.
+/// Added to a partition's fault index for side `b`, so that the two sides draw different random
+/// targets.
 pub(super) const OTHER_SIDE: usize = 1 << 31;
 
-/// Messages between the two sides are lost.
+/// A network partition, which drops the messages between its two sides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
+    /// The first side.
     pub a: Members,
+    /// The second side.
     pub b: Members,
-    /// Only messages from `a` to `b` are lost.
+    /// Whether only messages from `a` to `b` are dropped.
     pub one_way: bool,
 }
 
-/// One side of a partition, as ascending ranges of ids.
+/// The members of one side of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
+    /// Load balancers, as ascending ranges of IDs.
     pub nodes: Vec<Range<u32>>,
+    /// Servers, as ascending ranges of IDs.
     pub servers: Vec<Range<u32>>,
 }
 
 impl Members {
+    /// Returns whether the load balancer is on this side.
     pub fn has_node(&self, node: u32) -> bool {
         self.nodes.iter().any(|range| range.contains(&node))
     }
 
+    /// Returns whether the server is on this side.
     pub fn has_server(&self, server: u32) -> bool {
         self.servers.iter().any(|range| range.contains(&server))
     }
 
-    pub(super) fn new(side: &Side, scenario: &Scenario, number: usize) -> Self {
+    pub(super) fn new(side: &Side, scenario: &Scenario, index: usize) -> Self {
         let ids = |targets: &Option<Targets>, total| {
             targets
                 .iter()
-                .flat_map(|targets| targets.ids(scenario, number, total))
+                .flat_map(|targets| targets.ids(scenario, index, total))
                 .collect()
         };
         Self {
@@ -180,32 +209,38 @@ impl Members {
     }
 }
 
-/// Servers in the order of their restarts: those of several zones take turns, as in a deployment.
-fn in_turn(scenario: &Scenario, hit: &[Range<u32>]) -> Vec<u32> {
+/// Returns the servers in restart order, which alternates between zones as a rolling deployment
+/// does.
+fn restart_order(scenario: &Scenario, target_ids: &[Range<u32>]) -> Vec<u32> {
     let (zones, mut turns) = (scenario.server_zones(), BTreeMap::<&str, u32>::new());
     let mut turn = |server: u32| {
         let turn = turns.entry(zones.get(server as usize)?).or_default();
         *turn += 1;
         Some(*turn)
     };
-    let mut servers: Vec<u32> = hit.iter().cloned().flatten().collect();
+    let mut servers: Vec<u32> = target_ids.iter().cloned().flatten().collect();
     servers.sort_by_cached_key(|server| turn(*server));
     servers
 }
 
-/// How servers stop after it was announced.
-struct Stop {
-    /// When they are told, if they serve on from then on [ns].
-    told_ns: Option<Nanos>,
+/// How servers shut down after they announce it.
+struct Shutdown {
+    /// When the servers get the stop signal, if they keep serving after it.
+    signal_ns: Option<Nanos>,
+    /// When they stop accepting requests.
     ends_ns: Nanos,
+    /// How they stop: by closing gracefully or by being killed.
     end: Change,
 }
 
-impl Stop {
-    /// By default servers wait until load balancers know, and finish what they have. With a time, or where nobody tells load
-    /// balancers, they are killed, unless these know before.
-    fn new(scenario: &Scenario, hit: &[Range<u32>], at_ns: Nanos, grace_ns: Option<Nanos>) -> Self {
-        let is_first = |ids: &Range<u32>| hit.first().is_some_and(|hit| ids.contains(&hit.start));
+impl Shutdown {
+    /// Plans a shutdown that is announced at `at_ns`.
+    ///
+    /// By default, servers wait until the load balancers know and then finish their requests. With
+    /// a grace period, or if load balancers are never notified, they are killed. The exception is a
+    /// server with a `pre_stop` delay that keeps serving until the load balancers know.
+    fn new(scenario: &Scenario, target_ids: &[Range<u32>], at_ns: Nanos, grace_ns: Option<Nanos>) -> Self {
+        let is_first = |ids: &Range<u32>| target_ids.first().is_some_and(|target_ids| ids.contains(&target_ids.start));
         let group = scenario.groups_by_id().find(|(ids, _)| is_first(ids));
         let pre_stop_ns = group.and_then(|(_, group)| group.pre_stop_ns).unwrap_or(0);
         let serves_ns = pre_stop_ns.saturating_add(grace_ns.unwrap_or(0));
@@ -216,64 +251,64 @@ impl Stop {
             }
             _ => (serves_ns, Change::Crash(End::Refusing)),
         };
-        let told_ns = grace_ns
+        let signal_ns = grace_ns
             .filter(|ns| *ns > 0)
             .map(|_| at_ns.saturating_add(pre_stop_ns));
         Self {
-            told_ns,
+            signal_ns,
             ends_ns: at_ns.saturating_add(after_ns),
             end,
         }
     }
 
-    /// `begin`: the change that announces it.
-    fn put(&self, drafts: &mut Vec<Draft<Change>>, span: &Span<'_>, begin: Change) {
+    /// Adds the shutdown's changes to `drafts`. `begin` is the change that announces it.
+    fn add_changes(&self, drafts: &mut Vec<Draft<Change>>, span: &Span<'_>, begin: Change) {
         Span {
             end_ns: Some(self.ends_ns),
             ..*span
         }
-        .put(drafts, begin, self.end);
-        if let Some(told_ns) = self.told_ns.filter(|told_ns| *told_ns < self.ends_ns) {
-            span.at(drafts, told_ns, true, Change::Stop);
+        .add_changes(drafts, begin, self.end);
+        if let Some(signal_ns) = self.signal_ns.filter(|signal_ns| *signal_ns < self.ends_ns) {
+            span.start_at(drafts, signal_ns, Change::Stop);
         }
     }
 }
 
 impl Plan {
-    /// Of a checked scenario, whose run ends at `limit_ns`.
+    /// Builds the schedule for one replication of a valid scenario whose run ends by `limit_ns`.
     pub fn new(scenario: &Scenario, ticks: &Ticks, replication: u32, limit_ns: Nanos) -> Self {
         let (mut servers, mut reports, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
         let (mut plan, mut bad_requests) = (Self::default(), Vec::new());
 
-        for (number, fault) in all_faults(scenario, replication).iter().enumerate() {
-            let hit = fault.hit(scenario, number);
+        for (index, fault) in all_faults(scenario, replication).iter().enumerate() {
+            let target_ids = fault.hit(scenario, index);
             let end_ns = fault
                 .for_ns
                 .map(|for_ns| fault.at_ns.saturating_add(for_ns));
             let span = Span {
                 ticks,
-                hit: &hit,
+                target_ids: &target_ids,
                 at_ns: fault.at_ns,
                 end_ns,
             };
-            // All kinds are named, so that a new one does not compile until it does something.
+            // There is no wildcard arm, so a new kind does not compile until it is handled.
             match &fault.kind {
                 &FaultKind::Crash { silent, vanish, .. } => {
-                    span.put(
+                    span.add_changes(
                         &mut servers,
                         Change::Crash(End::new(silent, vanish)),
                         Change::Recover,
                     );
                 }
                 &FaultKind::Slow { slowdown, .. } => {
-                    span.put(&mut servers, Change::Slow(slowdown), Change::Heal);
+                    span.add_changes(&mut servers, Change::Slow(slowdown), Change::Heal);
                 }
                 &FaultKind::FailFast {
                     share,
                     passes_checks,
                     ..
                 } => {
-                    span.put(
+                    span.add_changes(
                         &mut servers,
                         Change::FailFast {
                             share,
@@ -283,23 +318,23 @@ impl Plan {
                     );
                 }
                 &FaultKind::BadRequests { requests, .. } => {
-                    span.at(&mut bad_requests, fault.at_ns, false, requests);
+                    span.apply_at(&mut bad_requests, fault.at_ns, requests);
                 }
                 &FaultKind::Capacity { slots, .. } => {
-                    span.put(&mut servers, Change::Slots(slots), Change::AllSlots);
+                    span.add_changes(&mut servers, Change::Slots(slots), Change::AllSlots);
                 }
-                FaultKind::Drain { .. } => span.put(&mut servers, Change::Drain, Change::Resume),
+                FaultKind::Drain { .. } => span.add_changes(&mut servers, Change::Drain, Change::Resume),
                 &FaultKind::HeartbeatLoss { share, .. } => {
-                    span.put(&mut reports, Loss(share), Loss(0.0));
+                    span.add_changes(&mut reports, Loss(share), Loss(0.0));
                 }
                 &FaultKind::HeartbeatDelay { by_ns, .. } => {
-                    span.put(&mut reports, Delay(by_ns), Delay(0));
+                    span.add_changes(&mut reports, Delay(by_ns), Delay(0));
                 }
                 &FaultKind::Lie { load, latency, .. } => {
-                    span.put(&mut reports, Lie(Some([load, latency])), Lie(None));
+                    span.add_changes(&mut reports, Lie(Some([load, latency])), Lie(None));
                 }
                 &FaultKind::Inconsistent { what, share, .. } => {
-                    span.put(
+                    span.add_changes(
                         &mut reports,
                         Inconsistent(Some((what, share))),
                         Inconsistent(None),
@@ -313,13 +348,13 @@ impl Plan {
                 } => {
                     let crash = Change::Crash(End::new(silent, false));
                     for cycle in span.cycles(period_ns, up, limit_ns) {
-                        cycle.put(&mut servers, crash, Change::Recover);
+                        cycle.add_changes(&mut servers, crash, Change::Recover);
                     }
                 }
                 FaultKind::Remove { grace_ns, .. } => {
-                    let stop = Stop::new(scenario, &hit, fault.at_ns, *grace_ns);
-                    plan.say_goodbye(scenario, &hit, fault.at_ns, stop.ends_ns);
-                    stop.put(&mut servers, &span, Change::Leave);
+                    let shutdown = Shutdown::new(scenario, &target_ids, fault.at_ns, *grace_ns);
+                    plan.schedule_graceful_close(scenario, &target_ids, fault.at_ns, shutdown.ends_ns);
+                    shutdown.add_changes(&mut servers, &span, Change::Leave);
                 }
                 FaultKind::Restart {
                     every_ns,
@@ -328,31 +363,31 @@ impl Plan {
                     ..
                 } => {
                     let mut at_ns = fault.at_ns;
-                    for server in in_turn(scenario, &hit) {
+                    for server in restart_order(scenario, &target_ids) {
                         let range = server..server + 1;
-                        let one = std::slice::from_ref(&range);
-                        let stop = Stop::new(scenario, one, at_ns, *grace_ns);
-                        plan.say_goodbye(scenario, one, at_ns, stop.ends_ns);
+                        let server_ids = std::slice::from_ref(&range);
+                        let shutdown = Shutdown::new(scenario, server_ids, at_ns, *grace_ns);
+                        plan.schedule_graceful_close(scenario, server_ids, at_ns, shutdown.ends_ns);
                         let span = Span {
-                            hit: one,
+                            target_ids: server_ids,
                             at_ns,
                             ..span
                         };
-                        stop.put(&mut servers, &span, Change::Drain);
-                        let back_ns = stop.ends_ns.saturating_add(*down_ns);
-                        span.at(&mut servers, back_ns, false, Change::Open);
+                        shutdown.add_changes(&mut servers, &span, Change::Drain);
+                        let back_ns = shutdown.ends_ns.saturating_add(*down_ns);
+                        span.apply_at(&mut servers, back_ns, Change::Open);
                         at_ns = at_ns.saturating_add(*every_ns);
                     }
                 }
-                FaultKind::Add { .. } => span.at(&mut servers, fault.at_ns, false, Change::Join),
+                FaultKind::Add { .. } => span.apply_at(&mut servers, fault.at_ns, Change::Join),
                 FaultKind::NodeCrash { .. } => {
-                    span.put(&mut nodes, NodeChange::Crash, NodeChange::Recover);
+                    span.add_changes(&mut nodes, NodeChange::Crash, NodeChange::Recover);
                 }
                 FaultKind::NodeLeave { .. } => {
-                    span.put(&mut nodes, NodeChange::Leave, NodeChange::Join);
+                    span.add_changes(&mut nodes, NodeChange::Leave, NodeChange::Join);
                 }
                 FaultKind::NodeJoin { .. } => {
-                    span.at(&mut nodes, fault.at_ns, false, NodeChange::Join);
+                    span.apply_at(&mut nodes, fault.at_ns, NodeChange::Join);
                 }
                 &FaultKind::Reconnect { clients, within_ns } => {
                     plan.reconnects.push(Reconnect {
@@ -363,8 +398,8 @@ impl Plan {
                 }
                 FaultKind::Partition { a, b, one_way } => {
                     let (a, b) = (
-                        Members::new(a, scenario, number),
-                        Members::new(b, scenario, number + OTHER_SIDE),
+                        Members::new(a, scenario, index),
+                        Members::new(b, scenario, index + OTHER_SIDE),
                     );
                     plan.cut(
                         Partition {
@@ -378,30 +413,32 @@ impl Plan {
             }
         }
         plan.links.sort_by_key(|cut| (cut.quantum, cut.begins));
-        plan.goodbyes.sort_unstable();
+        plan.graceful_closes.sort_unstable();
         plan.reconnects.sort_unstable();
         Self {
-            servers: in_order(servers),
-            reports: in_order(reports),
-            nodes: in_order(nodes),
-            bad_requests: in_order(bad_requests),
+            servers: into_sorted(servers),
+            reports: into_sorted(reports),
+            nodes: into_sorted(nodes),
+            bad_requests: into_sorted(bad_requests),
             ..plan
         }
     }
 
-    /// What is on its way then still finds the server, if the grace is long enough.
-    fn say_goodbye(&mut self, scenario: &Scenario, hit: &[Range<u32>], at_ns: Nanos, end: Nanos) {
-        let told_ns = end
+    /// Schedules the closing of the servers' connections early enough for requests in transit to
+    /// arrive before `end`, but not before the announcement at `at_ns`.
+    fn schedule_graceful_close(&mut self, scenario: &Scenario, target_ids: &[Range<u32>], at_ns: Nanos, end: Nanos) {
+        let close_ns = end
             .saturating_sub(scenario.arrived_after_ns() as Nanos)
             .max(at_ns);
-        self.goodbyes.extend(
-            hit.iter()
+        self.graceful_closes.extend(
+            target_ids.iter()
                 .cloned()
                 .flatten()
-                .map(|server| (server, told_ns)),
+                .map(|server| (server, close_ns)),
         );
     }
 
+    /// Adds a partition and schedules its start and end.
     fn cut(&mut self, sides: Partition, span: &Span<'_>) {
         let partition = self.partitions.len() as u32;
         self.partitions.push(sides);
@@ -415,7 +452,7 @@ impl Plan {
         }
     }
 
-    /// Adds changes behind those planned for the same moment.
+    /// Inserts server changes, each after those already scheduled for the same quantum.
     pub fn add(&mut self, changes: Vec<Planned<Change>>) {
         for change in changes {
             let at = self
@@ -425,49 +462,54 @@ impl Plan {
         }
     }
 
-    /// Whether the machine of a server is gone in a quantum.
+    /// Returns whether a server's host is unreachable during `quantum`.
     pub fn has_vanished(&self, server: u32, quantum: u64) -> bool {
         let past = self
             .servers
             .iter()
             .take_while(|planned| planned.quantum <= quantum);
-        let of_server = past.filter(|planned| (planned.first..planned.end).contains(&server));
-        of_server.fold(false, |is_gone, planned| match planned.change {
+        let server_changes = past.filter(|planned| (planned.first..planned.end).contains(&server));
+        server_changes.fold(false, |is_unreachable, planned| match planned.change {
             Change::Crash(end) => end == End::Vanished,
             Change::Recover | Change::Join | Change::Open => false,
-            _ => is_gone,
+            _ => is_unreachable,
         })
     }
 
-    /// When a server next closes its connections in peace after `at_ns` [ns]; `Nanos::MAX`: never.
+    /// Returns the next time after `at_ns` at which a server gracefully closes its connections, or
+    /// `Nanos::MAX` if it never does.
     pub fn next_goodbye_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
         let next = self
-            .goodbyes
-            .partition_point(|&goodbye| goodbye <= (server, at_ns));
-        let next = self.goodbyes.get(next).filter(|next| next.0 == server);
-        next.map_or(Nanos::MAX, |&(_, told_ns)| told_ns)
+            .graceful_closes
+            .partition_point(|&close| close <= (server, at_ns));
+        let next = self.graceful_closes.get(next).filter(|next| next.0 == server);
+        next.map_or(Nanos::MAX, |&(_, close_ns)| close_ns)
     }
 }
 
-/// A change, and whether a fault starts with it.
-type Draft<C> = (bool, Planned<C>);
-
-fn in_order<C>(mut drafts: Vec<Draft<C>>) -> Vec<Planned<C>> {
-    drafts.sort_by_key(|(begins, planned)| (planned.quantum, *begins));
-    drafts.into_iter().map(|(_, planned)| planned).collect()
+/// A change that is not yet in its final order.
+struct Draft<C> {
+    /// Whether the change starts a fault. Within a quantum, these come last.
+    starts_fault: bool,
+    planned: Planned<C>,
 }
 
-/// Time and targets of a fault.
+fn into_sorted<C>(mut drafts: Vec<Draft<C>>) -> Vec<Planned<C>> {
+    drafts.sort_by_key(|draft| (draft.planned.quantum, draft.starts_fault));
+    drafts.into_iter().map(|draft| draft.planned).collect()
+}
+
+/// The time span and the targets of a fault.
 #[derive(Clone, Copy)]
 struct Span<'a> {
     ticks: &'a Ticks,
-    hit: &'a [Range<u32>],
+    target_ids: &'a [Range<u32>],
     at_ns: Nanos,
     end_ns: Option<Nanos>,
 }
 
 impl Span<'_> {
-    /// The times in which flapping servers are down.
+    /// Returns the spans during which flapping servers are down.
     fn cycles(self, period_ns: Nanos, up: f64, limit_ns: Nanos) -> impl Iterator<Item = Self> {
         let (down_ns, end_ns) = (
             (period_ns as f64 * (1.0 - up)) as Nanos,
@@ -478,7 +520,7 @@ impl Span<'_> {
             .take_while(move |at_ns| *at_ns < end_ns.min(limit_ns))
             .filter_map(move |at_ns| {
                 let up_ns = (at_ns + down_ns).min(end_ns);
-                // The last cycle may end before the next quantum.
+                // Skip a final cycle that ends within the quantum in which it starts.
                 let lasts = self.ticks.quantum_from(up_ns) > self.ticks.quantum_from(at_ns);
                 lasts.then_some(Self {
                     at_ns,
@@ -488,25 +530,28 @@ impl Span<'_> {
             })
     }
 
-    fn put<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, start: C, end: C) {
-        self.at(drafts, self.at_ns, true, start);
+    /// Adds the change `start` at the start of the span, and `end` at its end if it has one.
+    fn add_changes<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, start: C, end: C) {
+        self.start_at(drafts, self.at_ns, start);
         if let Some(end_ns) = self.end_ns {
-            self.at(drafts, end_ns, false, end);
+            self.apply_at(drafts, end_ns, end);
         }
     }
 
-    fn at<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, at_ns: Nanos, begins: bool, change: C) {
+    /// Adds a change that starts a fault at `at_ns`.
+    fn start_at<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, at_ns: Nanos, change: C) {
+        let changes = self.changes_at(at_ns, change);
+        drafts.extend(changes.map(|planned| Draft { starts_fault: true, planned }));
+    }
+
+    /// Adds a change at `at_ns` that takes effect before the faults that start in the same quantum.
+    fn apply_at<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, at_ns: Nanos, change: C) {
+        let changes = self.changes_at(at_ns, change);
+        drafts.extend(changes.map(|planned| Draft { starts_fault: false, planned }));
+    }
+
+    fn changes_at<C: Copy>(&self, at_ns: Nanos, change: C) -> impl Iterator<Item = Planned<C>> {
         let quantum = self.ticks.quantum_from(at_ns);
-        for ids in self.hit {
-            drafts.push((
-                begins,
-                Planned {
-                    quantum,
-                    first: ids.start,
-                    end: ids.end,
-                    change,
-                },
-            ));
-        }
+        self.target_ids.iter().map(move |ids| Planned { quantum, first: ids.start, end: ids.end, change })
     }
 }

@@ -1,4 +1,4 @@
-//! What faults do, in words.
+//! One-line descriptions of faults, as printed by `lbsim check` and in reports.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,19 +9,34 @@ use crate::base::text::counted;
 use crate::base::time::{Nanos, show};
 use crate::document::prelude::*;
 
-/// Most ranges of ids that are listed.
-const RANGES_MAX: usize = 4;
+/// Maximum number of ID ranges listed in a description.
+const MAX_LISTED_RANGES: usize = 4;
+
+/// The kind of machine that a fault affects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Machine {
+    Node,
+    Server,
+}
+
+/// A set of servers or load balancers in words.
+struct TargetText {
+    /// For example `4 of 40 servers`.
+    count: String,
+    /// For example `web 0 to 3`.
+    ids: String,
+}
 
 impl Scenario {
-    /// Whether nothing breaks.
+    /// Returns whether the scenario has neither scheduled nor random faults.
     pub fn is_calm(&self) -> bool {
         self.faults.is_empty() && self.chaos.is_none()
     }
 
-    /// A line for each fault, and one for all random faults.
+    /// Returns one line per scheduled fault, and one line for all random faults.
     pub fn describe_faults(&self) -> Vec<String> {
         let faults = self.faults.iter().enumerate();
-        let faults = faults.map(|(number, fault)| fault.describe(self, number));
+        let faults = faults.map(|(index, fault)| fault.describe(self, index));
         let random = self.chaos.iter().map(|chaos| {
             let kinds: Vec<_> = chaos.kinds.iter().map(Alternatives::word).collect();
             let (kinds, lasts) = (kinds.join(", "), show(chaos.for_ns));
@@ -35,8 +50,9 @@ impl Scenario {
 }
 
 impl Fault {
-    /// `at 20 s: 4 of 40 servers crash for 10 s (web 0 to 3)`; `number` is its index in the scenario.
-    pub fn describe(&self, scenario: &Scenario, number: usize) -> String {
+    /// Describes the fault, for example `at 20 s: 4 of 40 servers crash for 10 s (web 0 to 3)`.
+    /// `index` is its position in the scenario.
+    pub fn describe(&self, scenario: &Scenario, index: usize) -> String {
         let at = show(self.at_ns);
         let lasts = match self.for_ns {
             Some(ns) => format!(" for {}", show(ns)),
@@ -50,8 +66,8 @@ impl Fault {
                 ("between", "and")
             };
             let (a, b) = (
-                side(a, scenario, number),
-                side(b, scenario, number + OTHER_SIDE),
+                describe_side(a, scenario, index),
+                describe_side(b, scenario, index + OTHER_SIDE),
             );
             return format!("at {at}: messages {from} {a} {to} {b} are lost{lasts}");
         }
@@ -59,56 +75,61 @@ impl Fault {
             let (clients, within) = (counted(clients.into(), "client"), show(within_ns));
             return format!("at {at}: all connections are closed ({clients} back within {within})");
         }
-        let (hit, is_node) = (self.hit(scenario, number), self.kind.hits_nodes());
-        let [whom, ids] = those(scenario, &hit, is_node);
-        let subject = if is_node {
-            " Load balancers "
+        let (machine, target_ids) = self.affected(scenario, index);
+        let TargetText { count, ids } = describe_targets(scenario, &target_ids, machine);
+        let action = self.kind.action();
+        let action = if id_count(&target_ids) == 1 {
+            singular(action)
         } else {
-            " Servers "
+            action.to_owned()
         };
-        let clause = self.kind.about().split('.').next().unwrap_or_default();
-        let does = clause.trim_start_matches(subject);
-        let does = if whom.starts_with("1 ") {
-            singular(does)
-        } else {
-            does.to_owned()
-        };
-        let is_told = matches!(
+        let is_graceful = matches!(
             self.kind,
             FaultKind::Remove { grace_ns: None, .. } | FaultKind::Restart { grace_ns: None, .. }
         );
-        let told = is_told.then(|| told_ago(scenario));
-        let details = [vec![ids], self.parameters(), told.into_iter().collect()].concat();
+        let notice = is_graceful.then(|| describe_notice(scenario));
+        let details = [vec![ids], self.parameters(), notice.into_iter().collect()].concat();
         let details = details.join("; ");
-        format!("at {at}: {whom} {does}{lasts} ({details})")
-    }
+        format!("at {at}: {count} {action}{lasts} ({details})")
+        }
 
-    /// What it hits, and the ids: of a partition the first side, load balancers if it has any.
-    pub fn whom(&self, scenario: &Scenario, number: usize) -> (&'static str, Vec<Range<u32>>) {
-        let name = |is_node| if is_node { "nodes" } else { "servers" };
+        /// Returns the label and the IDs of the fault's targets. The label is `"nodes"`,
+        /// `"servers"`, or `"fleet"` for added servers.
+        ///
+        /// For a partition these are the load balancers on side `a`, or its servers if it has none.
+        pub fn whom(&self, scenario: &Scenario, index: usize) -> (&'static str, Vec<Range<u32>>) {
+        let (machine, ids) = self.affected(scenario, index);
+        let label = match (&self.kind, machine) {
+            (FaultKind::Add { .. }, _) => "fleet",
+            (_, Machine::Node) => "nodes",
+            (_, Machine::Server) => "servers",
+        };
+        (label, ids)
+        }
+
+        /// Returns whether the fault affects all initial servers or all load balancers.
+        pub fn hits_all(&self, scenario: &Scenario, index: usize) -> bool {
+        let (machine, ids) = self.affected(scenario, index);
+        let total = match machine {
+            Machine::Node => scenario.nodes.count,
+            Machine::Server => scenario.configured_count(),
+        };
+        id_count(&ids) == total as usize
+        }
+
+        fn affected(&self, scenario: &Scenario, index: usize) -> (Machine, Vec<Range<u32>>) {
         match &self.kind {
             FaultKind::Partition { a, .. } => {
-                let Members { nodes, servers } = Members::new(a, scenario, number);
-                let is_node = !nodes.is_empty();
-                (name(is_node), if is_node { nodes } else { servers })
+                let Members { nodes, servers } = Members::new(a, scenario, index);
+                if nodes.is_empty() { (Machine::Server, servers) } else { (Machine::Node, nodes) }
             }
-            FaultKind::Add { .. } => ("fleet", self.hit(scenario, number)),
-            kind => (name(kind.hits_nodes()), self.hit(scenario, number)),
+            kind if kind.hits_nodes() => (Machine::Node, self.hit(scenario, index)),
+            _ => (Machine::Server, self.hit(scenario, index)),
         }
-    }
+        }
 
-    /// Whether it hits all servers that there are at the start, or all load balancers.
-    pub fn hits_all(&self, scenario: &Scenario, number: usize) -> bool {
-        let (whom, hit) = self.whom(scenario, number);
-        let all = if whom == "nodes" {
-            scenario.nodes.count
-        } else {
-            scenario.configured_count()
-        };
-        hit.iter().map(Range::len).sum::<usize>() == all as usize
-    }
-
-    /// `factor = 10`: what the scenario says besides time and targets.
+    /// Formats the fault's parameters other than time and targets, such as `factor = 10`. Switches
+    /// that are off are omitted.
     fn parameters(&self) -> Vec<String> {
         let written = Keys::written(|keys| self.kind.clone().keys(keys));
         let tables = written.into_iter().filter_map(|(_, table)| match table {
@@ -128,52 +149,81 @@ impl Fault {
     }
 }
 
-/// How long a server accepts requests after it has announced its end: `300 ms or 1 s after load balancers are told` if policies are
-/// told differently.
-fn told_ago(scenario: &Scenario) -> String {
+impl FaultKind {
+/// Returns what the targets do, as a verb phrase for a plural subject.
+const fn action(&self) -> &'static str {
+match self {
+    Self::Crash { .. } | Self::NodeCrash { .. } => "crash",
+    Self::Slow { .. } => "slow down",
+    Self::FailFast { .. } => "answer with errors at once",
+    Self::BadRequests { .. } => "refuse bad requests",
+    Self::Flap { .. } => "flap",
+    Self::Capacity { .. } => "get another number of slots",
+    Self::Add { .. } => "are added",
+    Self::Drain { .. } => "drain",
+    Self::Remove { .. } => "are removed",
+    Self::Restart { .. } => "restart one after the other",
+    Self::HeartbeatLoss { .. } => "lose heartbeats",
+    Self::HeartbeatDelay { .. } => "send heartbeats that arrive late",
+    Self::Lie { .. } => "report a false load and latency",
+    Self::Inconsistent { .. } => "report impossible values",
+    Self::NodeLeave { .. } => "leave",
+    Self::NodeJoin { .. } => "join",
+    // `Fault::describe` has separate sentences for these.
+    Self::Reconnect { .. } | Self::Partition { .. } => "",
+}
+}
+}
+
+fn id_count(ids: &[Range<u32>]) -> usize {
+    ids.iter().map(Range::len).sum()
+}
+
+/// Describes how long a server accepts requests after it announces its shutdown. If policies
+/// differ, all values are listed: `300 ms or 1 s after load balancers are told`.
+fn describe_notice(scenario: &Scenario) -> String {
     let policies = 0..scenario.policies.len();
-    let known = |policy: usize| scenario.under(policy).known_after_ns();
-    let ago: BTreeSet<Nanos> = policies.clone().filter_map(known).collect();
-    let ago = ago.into_iter().map(show).collect::<Vec<_>>().join(" or ");
-    let untold = policies.filter(|policy| known(*policy).is_none());
-    let untold: Vec<&str> = untold
+    let notice_ns = |policy: usize| scenario.under(policy).known_after_ns();
+    let delays: BTreeSet<Nanos> = policies.clone().filter_map(notice_ns).collect();
+    let delays = delays.into_iter().map(show).collect::<Vec<_>>().join(" or ");
+    let unnotified = policies.filter(|policy| notice_ns(*policy).is_none());
+    let unnotified: Vec<&str> = unnotified
         .map(|policy| scenario.policies[policy].name())
         .collect();
-    let told = (!ago.is_empty()).then(|| format!("{ago} after load balancers are told"));
-    let untold = (!untold.is_empty()).then(|| format!("nobody tells {}", untold.join(", ")));
-    told.into_iter()
-        .chain(untold)
+    let notified = (!delays.is_empty()).then(|| format!("{delays} after load balancers are told"));
+    let unnotified = (!unnotified.is_empty()).then(|| format!("nobody tells {}", unnotified.join(", ")));
+    notified.into_iter()
+        .chain(unnotified)
         .collect::<Vec<_>>()
         .join("; ")
 }
 
-/// The verb of one server: `crash` becomes `crashes`.
-fn singular(does: &str) -> String {
-    let verb = does.split(' ').next().unwrap_or_default();
-    let one = match verb {
+/// Conjugates a verb phrase for a singular subject: `crash` becomes `crashes`.
+fn singular(phrase: &str) -> String {
+    let verb = phrase.split(' ').next().unwrap_or_default();
+    let conjugated = match verb {
         "are" => "is".to_owned(),
         _ if verb.ends_with("sh") => format!("{verb}es"),
         _ => format!("{verb}s"),
     };
-    does.replacen(verb, &one, 1)
+    phrase.replacen(verb, &conjugated, 1)
 }
 
-/// One side of a partition.
-fn side(side: &Side, scenario: &Scenario, number: usize) -> String {
-    let Members { nodes, servers } = Members::new(side, scenario, number);
-    let members = [(nodes, true), (servers, false)]
+/// Describes one side of a partition.
+fn describe_side(side: &Side, scenario: &Scenario, index: usize) -> String {
+    let Members { nodes, servers } = Members::new(side, scenario, index);
+    let members = [(nodes, Machine::Node), (servers, Machine::Server)]
         .into_iter()
         .filter(|(ids, _)| !ids.is_empty());
-    let members = members.map(|(ids, is_node)| {
-        let [whom, ids] = those(scenario, &ids, is_node);
-        format!("{whom} ({ids})")
+    let members = members.map(|(ids, machine)| {
+        let TargetText { count, ids } = describe_targets(scenario, &ids, machine);
+        format!("{count} ({ids})")
     });
     members.collect::<Vec<_>>().join(" with ")
 }
 
-/// `4 of 40 servers`, and `web 0 to 3`.
-fn those(scenario: &Scenario, ids: &[Range<u32>], is_node: bool) -> [String; 2] {
-    let (total, noun, groups) = if is_node {
+fn describe_targets(scenario: &Scenario, ids: &[Range<u32>], machine: Machine) -> TargetText {
+    let (total, noun, groups) = if machine == Machine::Node {
         let total = scenario.nodes.count;
         (total, "load balancer", vec![(0..total, None)])
     } else {
@@ -188,10 +238,10 @@ fn those(scenario: &Scenario, ids: &[Range<u32>], is_node: bool) -> [String; 2] 
             (!part.is_empty()).then(|| (name.unwrap_or("number"), part))
         })
     });
-    let count: usize = ids.iter().map(Range::len).sum();
-    let (mut listed, mut left, mut last_name) = (Vec::new(), count, "");
-    for (name, part) in parts.take(RANGES_MAX) {
-        left -= part.len();
+    let count = id_count(ids);
+    let (mut listed, mut unlisted, mut last_name) = (Vec::new(), count, "");
+    for (name, part) in parts.take(MAX_LISTED_RANGES) {
+        unlisted -= part.len();
         let end = if part.len() > 1 {
             format!(" to {}", part.end - 1)
         } else {
@@ -208,14 +258,14 @@ fn those(scenario: &Scenario, ids: &[Range<u32>], is_node: bool) -> [String; 2] 
                 .to_owned(),
         );
     }
-    let more = match (count, left) {
+    let more = match (count, unlisted) {
         (0, _) => "none".to_owned(),
         (_, 0) => String::new(),
-        _ => format!(" and {left} more"),
+        _ => format!(" and {unlisted} more"),
     };
     let s = if total == 1 { "" } else { "s" };
-    [
-        format!("{count} of {total} {noun}{s}"),
-        listed.join(", ") + &more,
-    ]
+    TargetText {
+        count: format!("{count} of {total} {noun}{s}"),
+        ids: listed.join(", ") + &more,
+    }
 }

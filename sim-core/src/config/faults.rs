@@ -1,4 +1,4 @@
-//! `[[faults]]`: scheduled failures of servers, load balancers and links.
+//! The `[[faults]]` tables: scheduled failures of servers, load balancers and links.
 
 use std::ops::Range;
 
@@ -10,183 +10,218 @@ use crate::base::time::{MILLISECOND, Nanos, SECOND};
 use crate::document::prelude::*;
 
 settings! {
+    /// A failure or change that starts at a fixed time.
     pub struct Fault {
-        /// When it breaks, on the next quantum.
+        /// Start time, rounded up to the next quantum.
         "at" => at_ns: Nanos = 8 * SECOND, Within("below duration", TIME), "required";
-        /// How long.
+        /// Duration of the fault.
         "for" => for_ns: Option<Nanos> = None, optional(INTERVAL), "to the end";
+        /// What happens, and to which targets.
         kind: FaultKind = FaultKind::Crash { servers: Targets::Ids(0..5), silent: false, vanish: false };
     }
 
-    /// [`Fault::describe`] uses the first sentence about each kind.
+    /// What a fault does. `lbsim list faults` prints the doc comment of each variant.
     pub enum FaultKind {
-        /// Servers crash. They lose all their requests, and come back empty.
+        /// Servers crash. They lose all their requests and recover empty.
         "crash" => Crash {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Connections hang instead of being reset. true: only timeouts and missing heartbeats tell.
+            /// Whether connections hang instead of being reset. Only timeouts and missing
+            /// heartbeats then reveal the crash.
             "silent" => silent: bool = false, Flag;
-            /// The whole machine is gone, and nobody accepts connections. true: load balancers wait for their
-            /// connect timeout.
+            /// Whether the host becomes unreachable. Load balancers then wait for their connect
+            /// timeout.
             "vanish" => vanish: bool = false, Flag;
         };
-        /// Servers slow down. Requests that start service take longer.
+        /// Servers slow down. Requests that start service during the fault take longer.
         "slow" => Slow {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            /// The new service time.
             slowdown: Slowdown = Slowdown::Factor(10.0);
         };
-        /// Servers answer with errors at once.
+        /// Servers return errors immediately.
         "fail_fast" => FailFast {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Chance that an attempt is answered with an error at once. Higher: a deeper sinkhole: the server looks
-            /// idle and fast.
+            /// Probability that an attempt gets an immediate error. A server that fails fast looks
+            /// idle, so it can attract more traffic.
             "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
-            /// Whether health checks fail as requests do. pass: they ask for a path that needs nothing of what is broken, as
-            /// most do.
+            /// Whether health checks `fail` like requests or `pass`. Most real health endpoints
+            /// pass, because they do not use the broken component.
             "checks" => passes_checks: bool = false, Words(&[("fail", false), ("pass", true)]);
         };
-        /// Servers refuse bad requests. A client asks again and again with a prompt that is too long, and gets status 400. No metric counts these
-        /// requests; see outlier_ejection.client_errors.
+        /// Servers reject bad requests. A client repeatedly sends a prompt that is too long and
+        /// gets status 400. These requests are not counted in any metric. See
+        /// `outlier_ejection.client_errors`.
         "bad_requests" => BadRequests {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// So many in a row, through each load balancer. More: more circuit breakers open.
+            /// Number of consecutive bad requests sent through each load balancer.
             "count" => requests: u32 = 10, count(1..=10_000).of("requests");
         };
-        /// Servers flap. They crash and come back repeatedly.
+        /// Servers flap. They crash and recover repeatedly.
         "flap" => Flap {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// From one crash to the next; the first comes at once. Shorter: more changes, and views lag them all.
+            /// Time from one crash to the next. The first crash is immediate.
             "period" => period_ns: Nanos = 2 * SECOND,
                 Within("up and down for a quantum at least", POSITIVE_TIME), "required";
-            /// Share of a period that the server is up. Higher: shorter crashes.
+            /// Fraction of each period for which the server is up.
             "up" => up: f64 = 0.5, above(0.0).below(1.0);
-            /// Connections hang instead of being reset. true: only timeouts and missing heartbeats tell.
+            /// Whether connections hang instead of being reset. Only timeouts and missing
+            /// heartbeats then reveal the crash.
             "silent" => silent: bool = false, Flag;
         };
-        /// Servers get another number of slots.
+        /// Servers change their capacity.
         "capacity" => Capacity {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Service slots; what is in service goes on. Fewer: less capacity, until the fault ends.
+            /// Number of requests that a server can serve concurrently during the fault. Requests
+            /// already in service continue.
             "slots" => slots: u32 = 1, count(1..=65_535).of("requests"), "required";
         };
-        /// Servers are added. Their ids follow all others.
+        /// Servers are added. Their IDs follow all existing ones.
         "add" => Add {
-            group: ServerGroup = ServerGroup::default(), added;
+            /// The new servers.
+            group: ServerGroup = ServerGroup::default(), added_group_keys;
         };
-        /// Servers drain. They announce it, and serve requests that still arrive.
+        /// Servers drain. They announce that they want no new requests, but serve any that arrive.
         "drain" => Drain {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
         };
-        /// Servers are removed. They drain, then refuse new requests and finish the others.
+        /// Servers are removed. They drain, then refuse new requests and finish the ones they have.
         "remove" => Remove {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// How long after the announcement they are killed. 0s: what they have is lost. By default they finish it, unless
-            /// nobody tells the load balancers.
+            /// Time from the announcement until the servers are killed and lose their requests. By
+            /// default they shut down gracefully, provided that load balancers are notified.
             "grace" => grace_ns: Option<Nanos> = None, optional(TIME), "until the nodes know";
         };
-        /// Servers restart one after the other. Each drains, stops, and comes back, as in a deployment. Several zones take turns.
+        /// Servers restart one after the other, as in a rolling deployment. Each drains, stops and
+        /// comes back. Restarts alternate between zones.
         "restart" => Restart {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// From the restart of one server to that of the next. Shorter: more servers are away at once.
+            /// Time from one server's restart to the next.
             "every" => every_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
-            /// How long after the announcement a server is killed. 0s: what it has is lost. By default it finishes that,
-            /// unless nobody tells the load balancers.
+            /// Time from the announcement until a server is killed and loses its requests. By
+            /// default it shuts down gracefully, provided that load balancers are notified.
             "grace" => grace_ns: Option<Nanos> = None, optional(TIME), "until the nodes know";
-            /// How long a server is away. Longer: less capacity for longer.
+            /// Time for which each server is down.
             "down" => down_ns: Nanos = 5 * SECOND, INTERVAL;
-            /// A deployment that starts new servers first (maxSurge in Kubernetes): so many are added, the others restart
-            /// from `every` later on, and as many are removed at the end. More: more capacity meanwhile.
+            /// Number of extra servers to start first (`maxSurge` in Kubernetes). The restarts
+            /// begin one `every` later, and the extra servers are removed at the end.
             "surge" => surge: Option<u32> = None, optional(count(1..=1_000_000).of("servers"));
         };
-        /// Servers lose heartbeats. Drawn for each heartbeat and load balancer, as in the kinds below.
+        /// Heartbeats from servers are lost, independently for each heartbeat and load balancer.
         "heartbeat_loss" => HeartbeatLoss {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Chance that one heartbeat to one node is lost. Higher: older views, false alarms.
+            /// Probability that a heartbeat to one load balancer is lost.
             "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
         };
-        /// Servers send heartbeats that arrive late.
+        /// Heartbeats from servers arrive late.
         "heartbeat_delay" => HeartbeatDelay {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// How much longer heartbeats take. Higher: older views; from the failure timeout on, false alarms.
+            /// Extra delay of each heartbeat. A delay near the failure timeout makes healthy
+            /// servers look failed.
             "by" => by_ns: Nanos = 300 * MILLISECOND, POSITIVE_TIME, "required";
         };
-        /// Servers report a false load and latency. The values are possible.
+        /// Servers report a false but plausible load and latency.
         "lie" => Lie {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Factor of the load reported. Lower: draws traffic in.
+            /// Factor applied to the reported load. Values below 1 attract traffic.
             "load" => load: f64 = 1.0, at_least(0.0).to(1e6), "1";
-            /// Factor of the mean latency reported. Lower: draws traffic in.
+            /// Factor applied to the reported mean latency. Values below 1 attract traffic.
             "latency" => latency: f64 = 1.0, at_least(0.0).to(1e6), "1";
         };
         /// Servers report impossible values.
         "inconsistent" => Inconsistent {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// What is wrong: values, versions that fall, or one version with several payloads.
+            /// What is wrong. `impossible`: the values. `backwards`: version numbers decrease.
+            /// `conflicting`: one version has several payloads.
             "what" => what: Inconsistency = Inconsistency::Impossible, OneOf, "required";
-            /// Share of the heartbeats that are so. Higher: fewer reports that can be believed.
+            /// Fraction of the heartbeats that are affected.
             "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
         };
-        /// Load balancers crash. They lose all their requests, and come back with an empty view.
+        /// Load balancers crash. They lose all their requests and recover with an empty view.
         "node_crash" => NodeCrash {
             "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
         };
-        /// Load balancers leave. They tell the others; after `for` they join again.
+        /// Load balancers leave gracefully and notify their peers. They rejoin after `for`.
         "node_leave" => NodeLeave {
             "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
         };
-        /// Load balancers join. They are absent before.
+        /// Load balancers join. They are absent until then.
         "node_join" => NodeJoin {
             "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
         };
-        /// All connections are closed. So they are after a break in the network, or when a proxy in front restarts.
+        /// All connections are closed, as after a network outage or a restart of an upstream proxy.
         "reconnect" => Reconnect {
-            /// Clients that come back at once, each with a request beside workload.arrivals. More: a higher wave, above all where
-            /// servers have a handshake.
+            /// Number of clients that reconnect, each with one request in addition to
+            /// `workload.arrivals`. The spike is worse if servers have a `handshake`.
             "clients" => clients: u32 = 1_000, count(..=10_000_000).of("clients"), "required";
-            /// They come evenly over this time, as if each waited for a random part of it. Longer: a lower wave.
+            /// Period over which the reconnects are spread evenly, as if each client waited a
+            /// random time.
             "within" => within_ns: Nanos = SECOND, TIME;
         };
-        /// Messages between two sides are lost.
+        /// A network partition drops the messages between two sides.
         "partition" => Partition {
+            /// The first side.
             "a" => a: Side = Side::default(), Table, "required";
+            /// The second side.
             "b" => b: Side = Side::default(), Reworded(&[("one side", "the other side")], Table), "required";
-            /// Only what goes from a to b is cut. true: half of the conversation still works.
+            /// Whether only messages from `a` to `b` are dropped.
             "one_way" => one_way: bool = false, Flag;
         };
     }
 
     /// One side of a partition: load balancers, servers or both.
     pub struct Side {
-        /// LB nodes on one side.
+        /// Load balancers on one side.
         "nodes" => nodes: Option<Targets> = None, optional(NODES);
         /// Servers on one side.
         "servers" => servers: Option<Targets> = None, optional(SERVERS);
         => Self::check;
     }
 
+    /// How a `slow` fault changes service times.
     #[derive(Copy)]
     pub enum Slowdown {
-        /// Service times are multiplied by this; or service. Higher: slower.
+        /// Factor by which service times are multiplied. Set either this or `service`.
         "factor" => Factor(factor: f64 = 10.0, above(0.0).to(1e6), "none");
-        /// Every service takes exactly this long; or factor. Higher: slower.
+        /// Fixed service time for every request. Set either this or `factor`.
         "service" => Fixed(service_ns: Nanos = 2 * SECOND, POSITIVE_TIME, "none");
     }
 
+    /// The way in which the heartbeats of an `inconsistent` fault are wrong.
     #[derive(Copy, Eq)]
     pub enum Inconsistency {
-        /// In turn: no slots, more requests in service than slots, a negative latency, a latency that is NaN.
+        /// The heartbeats cycle through zero capacity, more requests in service than capacity, a
+        /// negative latency and a NaN latency.
         "impossible" => Impossible;
         /// The version decreases by one with each heartbeat.
         "backwards" => Backwards;
-        /// All have the version of the first such heartbeat.
+        /// Every affected heartbeat has the same version as the first.
         "conflicting" => Conflicting;
     }
 }
 
+/// The part of a target's state that a fault changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Aspect {
+    Liveness,
+    Speed,
+    Responses,
+    BadRequests,
+    Capacity,
+    /// Whether the server is serving, draining or stopped.
+    Lifecycle,
+    HeartbeatLoss,
+    HeartbeatDelay,
+    ReportedLoad,
+    ReportValidity,
+    /// Whether a load balancer is running.
+    Node,
+}
+
 impl Side {
     fn check(&self, checker: &mut Checker) {
-        let is_somebody = self.nodes.is_some() || self.servers.is_some();
+        let has_members = self.nodes.is_some() || self.servers.is_some();
         checker.check(
-            is_somebody,
+            has_members,
             "",
             &[],
             "is empty; allowed: nodes, servers, or both",
@@ -194,11 +229,12 @@ impl Side {
     }
 }
 
-/// A restart with a surge means three faults: servers are added, the others restart, and as many are removed.
+/// Expands each restart with a `surge` into three faults: add the extra servers, restart the
+/// original ones, and remove the extra servers.
 pub(super) fn spell_out_surges(scenario: &mut Scenario) {
     let count = |group: &ServerGroup| u64::from(group.count);
-    for number in 0..scenario.faults.len() {
-        let mut fault = scenario.faults[number].clone();
+    for index in 0..scenario.faults.len() {
+        let mut fault = scenario.faults[index].clone();
         let FaultKind::Restart {
             surge,
             every_ns,
@@ -211,21 +247,21 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
         };
         let (every_ns, grace_ns, down_ns) = (*every_ns, *grace_ns, *down_ns);
         let Some(surge) = surge.take() else { continue };
-        // The checks refuse larger fleets.
+        // Validation rejects a fleet this large.
         if scenario.all_groups().map(count).sum::<u64>() + u64::from(surge) > SERVERS_MAX {
             return;
         }
-        let hit = fault.hit(scenario, number);
-        let first = hit.first().map_or(0, |ids| ids.start);
-        let like = scenario
+        let target_ids = fault.hit(scenario, index);
+        let first = target_ids.first().map_or(0, |ids| ids.start);
+        let template = scenario
             .groups_by_id()
             .find(|(ids, _)| ids.contains(&first));
-        let Some(mut group) = like.map(|(_, group)| group.clone()) else {
+        let Some(mut group) = template.map(|(_, group)| group.clone()) else {
             continue;
         };
         let zones = group.by_zone.len() as u32;
-        for ((_, count), place) in group.by_zone.iter_mut().zip(0..) {
-            *count = (surge + zones - 1 - place) / zones;
+        for ((_, count), zone_index) in group.by_zone.iter_mut().zip(0..) {
+            *count = (surge + zones - 1 - zone_index) / zones;
         }
         let servers = scenario.planned_count();
         let added = ServerGroup {
@@ -234,7 +270,7 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
             autoscale: None,
             ..group
         };
-        let last_ns = hit.iter().map(Range::len).sum::<usize>() as Nanos * every_ns;
+        let last_ns = target_ids.iter().map(Range::len).sum::<usize>() as Nanos * every_ns;
         let add = FaultKind::Add { group: added };
         scenario.faults.push(Fault {
             at_ns: fault.at_ns,
@@ -254,29 +290,30 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
                 kind: remove,
             });
         }
-        scenario.faults[number] = fault;
+        scenario.faults[index] = fault;
     }
 }
 
-/// Keys of [`FaultKind::Add`]: those of a group, or the name of a `[[servers]]` group.
-fn added(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
+/// Visits the keys of [`FaultKind::Add`], which are either those of a server group or the name of a
+/// group to copy.
+fn added_group_keys(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
     match keys {
         // `keys.toml` documents them.
         Keys::List(..) => {}
         Keys::Read(reader, section) => match section.get(reader, "group") {
-            Some(like) => {
+            Some(template) => {
                 let name = section.read(reader, "name", text);
                 let counts = section.need(reader, "count", "5", |reader, item| {
                     let count = Total(count(..)).read(reader, item)?;
                     Some((count, Parts.read(reader, item).unwrap_or_default()))
                 });
                 let (count, by_zone) = counts.unwrap_or((1, ByZone::new()));
-                let like = named(reader, &like).unwrap_or_default();
+                let template = read_named_group(reader, &template).unwrap_or_default();
                 *group = ServerGroup {
                     name,
                     count,
                     by_zone,
-                    ..like
+                    ..template
                 };
             }
             None => group.keys(keys),
@@ -292,10 +329,11 @@ fn added(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
     }
 }
 
-fn named(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ServerGroup> {
+/// Reads the server group whose name is in `item`.
+fn read_named_group(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ServerGroup> {
     let name = text(reader, item)?;
     if let Some(node) = reader.named.get(&name).cloned() {
-        // Errors of the group were reported where it is declared.
+        // The group's errors were already reported where it is declared.
         let (errors, invalid) = (reader.errors.len(), reader.invalid.len());
         let group = Table.read(
             reader,
@@ -321,11 +359,12 @@ fn named(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ServerGroup
 }
 
 impl FaultKind {
+    /// Returns the name of this kind in scenario files.
     pub fn name(&self) -> &'static str {
         self.word()
     }
 
-    /// For kinds that last to the end of the run: what undoes them.
+    /// For a kind that does not accept `for`, returns a hint on what to use instead.
     pub const fn undone_by(&self) -> Option<&'static str> {
         Some(match self {
             Self::Add { .. } => "take what was added away with a remove fault",
@@ -338,50 +377,54 @@ impl FaultKind {
         })
     }
 
+    /// Returns whether the fault targets load balancers.
     pub fn hits_nodes(&self) -> bool {
-        self.changes().is_some_and(|(aspect, _)| aspect == "node")
+        self.changes().is_some_and(|(aspect, _)| aspect == Aspect::Node)
     }
 
+    /// Returns whether the fault targets existing servers.
     pub(super) fn hits_servers(&self) -> bool {
-        self.changes().is_some_and(|(aspect, _)| aspect != "node")
+        self.changes().is_some_and(|(aspect, _)| aspect != Aspect::Node)
     }
 
-    /// Whether it changes how servers serve, or which there are.
+    /// Returns whether the fault changes how servers serve or which servers exist.
     pub(super) fn changes_service(&self) -> bool {
         matches!(self, Self::Add { .. }) || self.hits_servers() && !self.is_of_heartbeats()
     }
 
-    /// Whether it changes nothing but heartbeats.
+    /// Returns whether the fault changes nothing but heartbeats.
     pub fn is_of_heartbeats(&self) -> bool {
         matches!(
             self.changes(),
-            Some(("loss" | "delay" | "truth" | "sense", _))
+            Some((Aspect::HeartbeatLoss | Aspect::HeartbeatDelay | Aspect::ReportedLoad | Aspect::ReportValidity, _))
         )
     }
 
-    /// Whether it decides when servers take requests.
+    /// Returns whether the fault drains, removes or restarts servers.
     pub(super) fn sets_stage(&self) -> bool {
-        self.changes().is_some_and(|(aspect, _)| aspect == "stage")
+        self.changes().is_some_and(|(aspect, _)| aspect == Aspect::Lifecycle)
     }
 
-    /// What the fault changes, and of which targets. Two faults may not change the same of one target at the same time:
-    /// the end of one would end the other. Partitions may overlap.
-    const fn changes(&self) -> Option<(&'static str, &Targets)> {
+    /// Returns what the fault changes and on which targets.
+    ///
+    /// Two faults must not change the same aspect of a target at the same time, because the end of
+    /// one would also end the other. Kinds that return `None` can overlap freely.
+    const fn changes(&self) -> Option<(Aspect, &Targets)> {
         Some(match self {
-            Self::Crash { servers, .. } | Self::Flap { servers, .. } => ("up", servers),
-            Self::Slow { servers, .. } => ("speed", servers),
-            Self::FailFast { servers, .. } => ("responses", servers),
-            Self::BadRequests { servers, .. } => ("requests", servers),
-            Self::Capacity { servers, .. } => ("slots", servers),
+            Self::Crash { servers, .. } | Self::Flap { servers, .. } => (Aspect::Liveness, servers),
+            Self::Slow { servers, .. } => (Aspect::Speed, servers),
+            Self::FailFast { servers, .. } => (Aspect::Responses, servers),
+            Self::BadRequests { servers, .. } => (Aspect::BadRequests, servers),
+            Self::Capacity { servers, .. } => (Aspect::Capacity, servers),
             Self::Drain { servers }
             | Self::Remove { servers, .. }
-            | Self::Restart { servers, .. } => ("stage", servers),
-            Self::HeartbeatLoss { servers, .. } => ("loss", servers),
-            Self::HeartbeatDelay { servers, .. } => ("delay", servers),
-            Self::Lie { servers, .. } => ("truth", servers),
-            Self::Inconsistent { servers, .. } => ("sense", servers),
+            | Self::Restart { servers, .. } => (Aspect::Lifecycle, servers),
+            Self::HeartbeatLoss { servers, .. } => (Aspect::HeartbeatLoss, servers),
+            Self::HeartbeatDelay { servers, .. } => (Aspect::HeartbeatDelay, servers),
+            Self::Lie { servers, .. } => (Aspect::ReportedLoad, servers),
+            Self::Inconsistent { servers, .. } => (Aspect::ReportValidity, servers),
             Self::NodeCrash { nodes } | Self::NodeLeave { nodes } | Self::NodeJoin { nodes } => {
-                ("node", nodes)
+                (Aspect::Node, nodes)
             }
             Self::Add { .. } | Self::Reconnect { .. } | Self::Partition { .. } => return None,
         })
@@ -389,7 +432,8 @@ impl FaultKind {
 }
 
 impl Fault {
-    /// When it no longer collides with others. Without `for` a fault never ends, but a join and bad requests are over at once.
+    /// Returns the time from which this fault no longer conflicts with others. Without `for` that
+    /// is never, except for joins and bad requests, which are instantaneous.
     fn end_ns(&self) -> Nanos {
         match (&self.kind, self.for_ns) {
             (FaultKind::NodeJoin { .. } | FaultKind::BadRequests { .. }, _) => {
@@ -399,11 +443,12 @@ impl Fault {
         }
     }
 
-    /// Ids of the servers or load balancers that it hits or adds; `number` is its index in the scenario.
-    pub(super) fn hit(&self, scenario: &Scenario, number: usize) -> Vec<Range<u32>> {
+    /// Returns the IDs of the servers or load balancers that the fault affects or adds. `index` is
+    /// the fault's position in the scenario.
+    pub(super) fn hit(&self, scenario: &Scenario, index: usize) -> Vec<Range<u32>> {
         if let FaultKind::Add { .. } = self.kind {
             let is_added = |fault: &&Self| matches!(fault.kind, FaultKind::Add { .. });
-            let earlier = scenario.faults[..number].iter().filter(is_added).count();
+            let earlier = scenario.faults[..index].iter().filter(is_added).count();
             let ids = scenario
                 .groups_by_id()
                 .nth(scenario.servers.len() + earlier);
@@ -417,26 +462,27 @@ impl Fault {
         } else {
             scenario.configured_count()
         };
-        targets.ids(scenario, number, total)
+        targets.ids(scenario, index, total)
     }
 
-    /// Whether both change the same of one target at the same time.
+    /// Returns whether both faults change the same aspect of a common target at the same time.
     pub(super) fn collides(
         &self,
-        hit: &[Range<u32>],
+        target_ids: &[Range<u32>],
         other: &Self,
-        other_hit: &[Range<u32>],
+        other_target_ids: &[Range<u32>],
     ) -> bool {
         let aspect = |fault: &Self| fault.kind.changes().map(|(aspect, _)| aspect);
         aspect(self).is_some()
             && aspect(self) == aspect(other)
             && self.at_ns < other.end_ns()
             && other.at_ns < self.end_ns()
-            && overlap(hit, other_hit)
+            && overlap(target_ids, other_target_ids)
     }
 }
 
-pub(super) fn overlap(some: &[Range<u32>], others: &[Range<u32>]) -> bool {
-    some.iter()
+/// Returns whether two lists of ranges have an ID in common.
+pub(super) fn overlap(ranges: &[Range<u32>], others: &[Range<u32>]) -> bool {
+    ranges.iter()
         .any(|a| others.iter().any(|b| a.start < b.end && b.start < a.end))
 }

@@ -1,4 +1,5 @@
-//! `[engine]`, `[network]`, `[nodes]`, `[[servers]]`.
+//! The `[engine]`, `[network]`, `[nodes]` and `[[servers]]` tables: the machines in a scenario, the
+//! links between them, and the engine's time steps.
 
 use std::ops::Range;
 
@@ -9,111 +10,124 @@ use crate::document::prelude::*;
 use crate::document::reader::list;
 use crate::model::distribution::{DelayDistribution, ServiceDistribution};
 
-/// Longest tick the engine's 29-bit offsets can hold [ns].
+/// The longest tick. The engine stores offsets within a tick in 29 bits.
 pub const TICK_NS_MAX: Nanos = 1 << 29;
-/// Longest control quantum [ns].
-const QUANTUM_NS_MAX: Nanos = 3_600 * SECOND;
-/// Placeholder until [`EngineConfig::complete`] replaces it.
+/// The longest control quantum.
+const MAX_QUANTUM_NS: Nanos = 3_600 * SECOND;
+/// Marks a value that the file omits, until [`EngineConfig::fill_defaults`] replaces it.
 const UNSET: Nanos = Nanos::MAX;
-/// Most servers. Their ids are `u32`.
+/// Maximum number of servers. Server IDs must fit in a `u32`.
 pub(crate) const SERVERS_MAX: u64 = 100_000_000;
 
 settings! {
-    /// Only the quantum changes results.
+    /// Time steps of the simulation engine. Only the quantum affects the simulated behavior.
     pub struct EngineConfig {
-        /// Window in which servers and nodes run independently. Longer: faster. No effect on results.
+        /// Time step within which servers and load balancers are simulated independently. A longer
+        /// tick runs faster. Does not affect results.
         "tick" => tick_ns: Nanos = UNSET,
             Within("above 0, to the smallest delay and 2^29 ns", POSITIVE_TIME),
             "largest divisor of the quantum within the lookahead";
-        /// Heartbeats and faults happen on its multiples. Longer: coarser control plane, slightly faster.
+        /// Time step of the control plane. Heartbeats and faults happen on its multiples. A longer
+        /// quantum is coarser and runs slightly faster.
         "quantum" => quantum_ns: Nanos = UNSET,
             Within("a multiple of the tick, to 1h", POSITIVE_TIME), "the tick";
-        /// Bin of the time series; views are sampled as often. Shorter: finer curves, larger files, slower.
+        /// Bin width of the time series, and the interval at which views are sampled. A shorter
+        /// interval gives larger files and slower runs.
         "sample_interval" => sample_interval_ns: Nanos = UNSET,
             Within("a multiple of the quantum", POSITIVE_TIME),
             "about duration / 100, no multiple of the heartbeat interval";
     }
 
-    /// One-way delays. Their minimum is above 0: it is the lookahead.
+    /// One-way network delays. The smallest possible delay is the engine's lookahead and must be
+    /// above 0.
     pub struct NetworkConfig {
-        /// Requests.
+        /// Delay of requests from a load balancer to a server.
         "node_server" => node_server: DelayDistribution = DelayDistribution::Constant { mean_ns: 500 * MICROSECOND }, OneOf;
-        /// Responses and heartbeats.
+        /// Delay of responses and heartbeats from a server to a load balancer.
         "server_node" => server_node: DelayDistribution = node_server.clone(), Reworded(&[
             ("constant 500us", "as node_server"),
             ("node to server", "server to node"),
         ], OneOf);
-        /// Gossip and membership.
+        /// Delay of gossip and membership messages between load balancers.
         "node_node" => node_node: DelayDistribution = node_server.clone(), Reworded(&[
             ("constant 500us", "as node_server"),
             ("node to server", "node to node"),
             ("longer ticks, and views are older", "gossip is older when it comes"),
             ("latency grows and views are older", "gossip is older when it comes"),
         ], OneOf);
-        /// Any message that crosses zones, instead of the delays above.
+        /// Delay of any message between zones. It replaces the other delays.
         "between_zones" => between_zones: Option<DelayDistribution> = None, optional(Reworded(&[
             ("constant 500us", "as inside a zone"),
             ("node to server", "between zones"),
         ], OneOf)), "as inside a zone";
-        /// What a million requests cost that cross zones, with their responses: 1 at 0.02 a GB and 50 kB each. No effect
-        /// on results.
+        /// Cost of one million cross-zone requests and their responses. For example, 50 kB each at
+        /// 0.02 per GB costs 1. Does not affect results.
         "zone_price" => zone_price: Option<f64> = None, optional(at_least(0.0));
     }
 
     /// The load balancers.
     pub struct NodesConfig {
-        /// LB nodes, also by zone: { a = 2, b = 2 }. More: each sees less of the traffic, and herding grows.
+        /// Number of load balancers, in total or by zone: { a = 2, b = 2 }. With more of them, each
+        /// sees less of the traffic and herding increases.
         "count" => count: u32 = 1, Total(whole(1..=1_000_000).of("nodes"));
+        /// Number of load balancers in each zone. Empty if the scenario has no zones.
         "count" => by_zone: ByZone = ByZone::new(), Parts;
-        /// Their shares of the requests, as weights by zone or by node. Less even: some see much, and others little.
+        /// Relative share of the requests that each zone or each load balancer receives.
         "traffic" => traffic: Option<TrafficWeights> = None, optional(Weights), "the same for each";
+        /// A change of the traffic shares during the run.
         "shift" => shift: Option<TrafficShift> = None, optional(Table);
-        /// After a node's crash its requests are lost for this long, then other nodes get them; after its return they
-        /// go to the others for this long. Shorter: fewer lost requests.
+        /// Time until traffic is moved away from a crashed load balancer, or back to a recovered
+        /// one. Requests sent to a crashed load balancer during this time are lost.
         "failover_delay" => failover_delay_ns: Nanos = SECOND, TIME;
     }
 
-    /// Servers that are alike.
+    /// A group of identical servers.
     pub struct ServerGroup {
-        /// What faults call the group. No effect on results.
+        /// Name by which faults can select the group. Does not affect results.
         "name" => name: Option<String> = None, optional(Text("letters, digits, - _ ., a letter first"));
-        /// Servers that are alike, also by zone: { a = 4, b = 4 }; several groups make an uneven fleet. More: more
-        /// capacity, and more to know.
+        /// Number of servers in the group, in total or by zone: { a = 4, b = 4 }. Use several
+        /// groups for a heterogeneous fleet.
         "count" => count: u32 = 1, Within("0 or more", Total(whole(..=SERVERS_MAX).of("servers")));
+        /// Number of servers in each zone. Empty if the scenario has no zones.
         "count" => by_zone: ByZone = ByZone::new(), Parts;
-        /// Requests in service at once, each at full speed. More: more capacity, less waiting.
+        /// Number of requests that a server can serve concurrently, each at full speed.
         "capacity" => capacity: u32 = 4, whole(1..=65_535).of("requests"), "required";
-        /// Requests that a load balancer with a capacity_gate has there at once; others wait with it, or are rejected: maxconn of
-        /// HAProxy, max_conns of NGINX. With heartbeats, servers report their capacity instead. Lower: longer waits before the
-        /// servers, shorter ones in them.
+        /// Maximum requests in flight from one load balancer to one server, if the policy has a
+        /// `capacity_gate` (`maxconn` in HAProxy, `max_conns` in NGINX). Further requests wait at
+        /// the load balancer or are rejected. With heartbeats, the reported capacity is used
+        /// instead.
         "limit" => limit: Option<u32> = None, optional(whole(1..=65_535).of("requests")), "capacity";
-        /// Requests waiting; the next one is refused. More: fewer refusals, longer tails.
+        /// Maximum number of requests that can wait at a server. Further requests are refused.
         "backlog" => backlog: Option<u32> = Some(16), Or("unbounded", whole(..).of("requests"));
+        /// Queueing, overload and caching behavior.
         conduct: Conduct = Conduct::default();
-        /// Work done in a second of service. Higher: shorter service times.
+        /// Relative speed of the servers. Service times are divided by it.
         "speed" => speed: f64 = 1.0, at_least(1e-6).to(1_000_000.0);
+        /// Adjusts the number of servers to the load.
         "autoscale" => autoscale: Option<Autoscale> = None, Or("off", Table), "off";
-        /// How long a server that is to restart or to go serves on before it is told: `preStop: sleep` of Kubernetes. Longer: load
-        /// balancers know by then, and nothing is lost, even if its program ends at once.
+        /// Time that a server keeps serving before it is told to stop for a restart or removal
+        /// (`preStop: sleep` in Kubernetes). If load balancers learn of the shutdown within this
+        /// time, no requests are lost.
         "pre_stop" => pre_stop_ns: Option<Nanos> = None, optional(TIME), "0s";
-        /// Work of a server for a new connection, such as TLS or a login: the request that opens it takes so much longer. Without
-        /// workload.connections, a load balancer opens one when all that it has to the server are in use, and closes one on which
-        /// it gives a request up. Longer: timeouts, restarts and clients that come back make more work.
+        /// Extra service time for a request that opens a new connection, such as for TLS or a
+        /// login. Without `workload.connections`, a load balancer opens a connection when all of
+        /// its connections to the server are busy, and closes one when it abandons a request on it.
         "handshake" => handshake_ns: Option<Nanos> = None, optional(POSITIVE_TIME);
-        /// The tier of these servers; a lower number is used first, and others when too few of it are healthy. Higher:
-        /// used only when lower tiers are not well.
+        /// Priority level of the servers. Lower numbers are used first, and traffic spills over to
+        /// the next level when too few servers are healthy.
         "priority" => priority: u32 = 0, whole(0..=127);
-        /// The server's weight, known to every node; only weighted policies look at it. A canary has a small one. Higher:
-        /// more requests under a weighted policy.
+        /// Static weight of each server, known to every load balancer. Only weighted policies use
+        /// it. Give a canary a small weight.
         "weight" => weight: f64 = 1.0, at_least(1e-6).to(1_000_000.0);
-        service: ServiceDistribution = USUAL_SERVICE, service_key;
+        /// Distribution of service times at speed 1.
+        service: ServiceDistribution = DEFAULT_SERVICE, service_key;
         => Self::check;
     }
 }
 
-const USUAL_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
+const DEFAULT_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
 
-/// The key `service`. Servers that count tokens have none.
+/// Visits the `service` key, which LLM servers must not set.
 fn service_key(service: &mut ServiceDistribution, keys: &mut Keys<'_, '_, '_>) {
     let counts_tokens = match keys {
         Keys::Read(reader, section) => section.get(reader, "tokens").is_some(),
@@ -124,11 +138,11 @@ fn service_key(service: &mut ServiceDistribution, keys: &mut Keys<'_, '_, '_>) {
         let help = "leave it out: tokens.prefill and tokens.step say how long they take";
         keys.without("service", "has no effect where servers count tokens", help);
     } else {
-        rows! { keys; "service" => service = USUAL_SERVICE, OneOf, "required"; }
+        rows! { keys; "service" => service = DEFAULT_SERVICE, OneOf, "required"; }
     }
 }
 
-/// Whether a text has 1 to 100 letters, digits, `-`, `_` and `.`.
+/// Returns whether `text` consists of 1 to 100 ASCII letters, digits, `-`, `_` and `.`.
 pub fn is_name(text: &str) -> bool {
     let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     (1..=100).contains(&text.len()) && text.chars().all(usable)
@@ -140,12 +154,15 @@ impl ServerGroup {
         let Some(name) = &self.name else { return };
         let message = "cannot name a group: faults would take it for ids or a share; \
                        allowed: 1 to 100 letters, digits, `-`, `_` and `.`, a letter first";
-        let fine = is_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
-        checker.check(fine, "name", &[], message);
+        let is_valid_name = is_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
+        checker.check(is_valid_name, "name", &[], message);
     }
 }
 
-/// `[[servers]]`. Rates may be shares of their capacity, and faults may add servers like those of a group.
+/// Visits the `[[servers]]` groups.
+///
+/// When reading, also stores their total capacity and their tables in the reader. Rates given as a
+/// percentage need the capacity, and `add` faults can copy a named group.
 pub(super) fn server_groups(
     groups: &mut Vec<ServerGroup>,
     kinds: &[RequestKind],
@@ -168,12 +185,12 @@ pub(super) fn server_groups(
         checker.check(has_server, "servers.0.count", &["servers.N.count"], message);
     });
     if let (Keys::Read(reader, section), false) = (keys, groups.is_empty()) {
-        // With a memory it depends on what servers find there.
+        // With a cache, capacity depends on the hit ratio, which is not known yet.
         let is_known = groups.iter().all(|group| group.conduct.memory.is_none());
-        let first = groups.iter().map(|group| group.priority).min();
-        let first = groups.iter().filter(|group| Some(group.priority) == first);
-        let all = |group: &ServerGroup| f64::from(group.count) * group.requests_per_s(kinds, 0.0);
-        let capacity = calls::capacity_per_s(first.map(|group| (group, all(group))));
+        let top_priority = groups.iter().map(|group| group.priority).min();
+        let primary = groups.iter().filter(|group| Some(group.priority) == top_priority);
+        let group_capacity = |group: &ServerGroup| f64::from(group.count) * group.requests_per_s(kinds, 0.0);
+        let capacity = calls::capacity_per_s(primary.map(|group| (group, group_capacity(group))));
         reader.capacity_per_s = is_known.then_some(capacity);
         let items = section.read(reader, "servers", list).unwrap_or_default();
         for (group, item) in groups.iter().zip(items) {
@@ -185,14 +202,15 @@ pub(super) fn server_groups(
 }
 
 impl EngineConfig {
-    /// Computes the values that the file leaves out. `lookahead_ns` is the smallest delay.
-    pub(super) fn complete(&mut self, [lookahead_ns, duration_ns, heartbeat_ns]: [Nanos; 3]) {
+    /// Computes the values that the file omits. `lookahead_ns` is the smallest network delay and
+    /// `heartbeat_ns` is the heartbeat interval.
+    pub(super) fn complete(&mut self, lookahead_ns: Nanos, duration_ns: Nanos, heartbeat_ns: Nanos) {
         let Self {
             tick_ns,
             quantum_ns,
             sample_interval_ns,
         } = self;
-        // The checks refuse a lookahead of 0, but they come later.
+        // Validation rejects a lookahead of 0, but it has not run yet.
         let window_ns = lookahead_ns.clamp(1, TICK_NS_MAX);
         if *quantum_ns == UNSET {
             *quantum_ns = if *tick_ns == UNSET {
@@ -206,16 +224,16 @@ impl EngineConfig {
         }
         if *sample_interval_ns == UNSET {
             let quantum_ns = (*quantum_ns).max(1);
-            let most = (duration_ns / 100 / quantum_ns).max(1);
-            *sample_interval_ns = sample_quanta(most, heartbeat_ns / quantum_ns) * quantum_ns;
+            let max_quanta = (duration_ns / 100 / quantum_ns).max(1);
+            *sample_interval_ns = sample_quanta(max_quanta, heartbeat_ns / quantum_ns) * quantum_ns;
         }
     }
 
-    /// `longest_ns` is the longest time that a run can take.
+    /// Validates the time steps. `longest_ns` is the longest possible run, including the drain.
     pub(super) fn check(
         &self,
         checker: &mut Checker,
-        [lookahead_ns, duration_ns, longest_ns]: [Nanos; 3],
+        lookahead_ns: Nanos, duration_ns: Nanos, longest_ns: Nanos,
     ) {
         let Self {
             tick_ns,
@@ -223,7 +241,7 @@ impl EngineConfig {
             sample_interval_ns,
         } = *self;
         let (lookahead, quantum) = (format_duration(lookahead_ns), format_duration(quantum_ns));
-        let is_multiple = |value: Nanos, of: Nanos| of > 0 && value.is_multiple_of(of);
+        let is_multiple = |value: Nanos, step: Nanos| step > 0 && value.is_multiple_of(step);
         let message = format_args!(
             "is longer than the smallest one-way delay: what is sent in one tick would have to \
              arrive in the same one; allowed: at most {lookahead}; \
@@ -239,14 +257,14 @@ impl EngineConfig {
                        allowed: at most 536870912ns (2^29)";
         checker.check(tick_ns <= TICK_NS_MAX, "engine.tick", &[], message);
         let message = "is too long; allowed: at most 1h";
-        checker.check(quantum_ns <= QUANTUM_NS_MAX, "engine.quantum", &[], message);
+        checker.check(quantum_ns <= MAX_QUANTUM_NS, "engine.quantum", &[], message);
         let message = format_args!(
             "must divide the control quantum; allowed: a divisor of {quantum}; \
              help: leave it out: the largest one is taken"
         );
         let fits = is_multiple(quantum_ns, tick_ns);
         checker.check(fits, "engine.tick", &["engine.quantum"], message);
-        let rests_on = [
+        let depends_on = [
             "engine.quantum",
             "engine.tick",
             "duration",
@@ -257,14 +275,14 @@ impl EngineConfig {
             "must be a multiple of the control quantum; allowed: a multiple of {quantum}"
         );
         let fits = is_multiple(sample_interval_ns, quantum_ns);
-        checker.check(fits, "engine.sample_interval", &rests_on[..2], message);
+        checker.check(fits, "engine.sample_interval", &depends_on[..2], message);
         let bins = duration_ns / sample_interval_ns.max(1);
         let message =
             format_args!("makes {bins} bins of the time series; allowed: at most 1000000 bins");
         checker.check(
             bins <= 1_000_000,
             "engine.sample_interval",
-            &rests_on[..3],
+            &depends_on[..3],
             message,
         );
         // Quanta are counted in 32 bits.
@@ -273,29 +291,29 @@ impl EngineConfig {
             "duration and drain hold {quanta} control quanta; \
              allowed: at most {quanta_max} quanta of {quantum}; help: raise engine.quantum"
         );
-        checker.check(quanta <= quanta_max.into(), "duration", &rests_on, message);
+        checker.check(quanta <= quanta_max.into(), "duration", &depends_on, message);
     }
 }
 
-/// The largest count of quanta up to `most` without a common factor with the heartbeat's: a sample
-/// taken every so many whole heartbeats would always find each view at the same age.
-fn sample_quanta(most: u64, heartbeat: u64) -> u64 {
+/// Returns the largest number of quanta up to `max_quanta` that is coprime with `heartbeat_quanta`.
+/// Sampling in step with the heartbeats would always see each view at the same age.
+fn sample_quanta(max_quanta: u64, heartbeat_quanta: u64) -> u64 {
     let gcd = |mut a: u64, mut b: u64| {
         while b > 0 {
             (a, b) = (b, a % b);
         }
         a
     };
-    (1..=most)
+    (1..=max_quanta)
         .rev()
-        .find(|&count| gcd(count, heartbeat.max(1)) == 1)
+        .find(|&count| gcd(count, heartbeat_quanta.max(1)) == 1)
         .unwrap_or(1)
 }
 
-/// The largest divisor of `n` that is at most `at_most`, both above 0.
+/// Returns the largest divisor of `n` that does not exceed `at_most`. The result is at least 1.
 fn largest_divisor(n: Nanos, at_most: Nanos) -> Nanos {
-    // The search takes sqrt(n) steps. The checks refuse a longer quantum.
-    if n <= at_most || n > QUANTUM_NS_MAX {
+    // The search takes sqrt(n) steps, so skip it for a quantum that validation will reject.
+    if n <= at_most || n > MAX_QUANTUM_NS {
         return n.min(at_most).max(1);
     }
     (1..=n.isqrt())
@@ -306,24 +324,24 @@ fn largest_divisor(n: Nanos, at_most: Nanos) -> Nanos {
         .unwrap_or(1)
 }
 
-/// The servers of a scenario.
+/// Server counts and IDs.
 impl Scenario {
-    /// Number of servers at the start.
+    /// Returns the number of servers at the start of the run.
     pub fn configured_count(&self) -> u32 {
         self.servers.iter().map(|group| group.count).sum()
     }
 
-    /// With those that faults add.
+    /// Returns the number of servers including those that faults add.
     pub fn planned_count(&self) -> u32 {
         self.all_groups().map(|group| group.count).sum()
     }
 
-    /// With those that faults and autoscalers may add.
+    /// Returns the number of server IDs, including servers that faults and autoscalers can add.
     pub fn server_count(&self) -> u32 {
         self.groups_by_id().last().map_or(0, |(ids, _)| ids.end)
     }
 
-    /// The configured groups, then those that faults add.
+    /// Returns the configured groups, followed by the groups that faults add.
     pub fn all_groups(&self) -> impl Iterator<Item = &ServerGroup> {
         let added = self.faults.iter().filter_map(|fault| match &fault.kind {
             FaultKind::Add { group } => Some(group),
@@ -332,11 +350,14 @@ impl Scenario {
         self.servers.iter().chain(added)
     }
 
-    /// The same groups with the ids of their servers, and then once more those to which autoscalers may add servers.
+    /// Returns each range of server IDs with its group, in ID order.
+    ///
+    /// An autoscaled group appears a second time at the end, with the IDs of the servers that the
+    /// autoscaler can add.
     pub fn groups_by_id(&self) -> impl Iterator<Item = (Range<u32>, &ServerGroup)> {
-        let there = self.all_groups().map(|group| (group.count, group));
+        let planned = self.all_groups().map(|group| (group.count, group));
         let mut first = 0;
-        there.chain(self.spare_groups()).map(move |(count, group)| {
+        planned.chain(self.spare_groups()).map(move |(count, group)| {
             let ids = first..first + count;
             first = ids.end;
             (ids, group)
@@ -349,7 +370,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_divisor_equals_search() {
+    fn largest_divisor_matches_brute_force() {
         for n in 1..200 {
             for at_most in 1..210 {
                 let expected = (1..=at_most)

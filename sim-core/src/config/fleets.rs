@@ -1,7 +1,11 @@
-//! `[fleet.NAME]`: fleets behind fleets.
+//! The `[fleet.NAME]` tables: dependencies that servers call in a multi-tier system.
 //!
-//! Each fleet is a scenario of its own: what its table says, and what the file says for all. So far they are a tree, whose root
-//! is the fleet in front: each is called by one other.
+//! Each dependency is a [`Scenario`] of its own, built from its table and the keys that apply to
+//! the whole file. The fleets form a tree whose root is the front tier, so each dependency has
+//! exactly one calling fleet.
+//!
+//! Reading takes two passes. [`discover`] estimates the cost of calling each dependency, which the
+//! front tier needs for its capacity. [`read`] then derives each dependency's load from its caller.
 
 use std::collections::BTreeMap;
 
@@ -16,35 +20,34 @@ use crate::document::overrides::spell_out;
 use crate::document::prelude::*;
 use crate::document::toml_tree::{self, quoted};
 
-/// Keys that a fleet behind has from the file.
-const OF_ALL: [&str; 8] = [
+/// Top-level keys that every dependency inherits.
+const INHERITED_KEYS: [&str; 8] = [
     "duration", "warmup", "drain", "seed", "network", "engine", "trust", "view",
 ];
-/// Others that a fleet cannot have.
-#[rustfmt::skip] // One row.
-const OF_FILE: [&str; 9] =
-    ["name", "replications", "replications_max", "target", "expect", "objective", "drill", "guessed", "fleet"];
-/// What a group is that calls, and says neither what it can do nor how long it takes.
-const PROXY: &str = "capacity = 10000\nservice.constant.mean = '100us'\ncalls.passes_errors = true";
+/// Top-level keys that a dependency neither inherits nor may set.
+const FILE_ONLY_KEYS: [&str; 9] = ["name", "replications", "replications_max", "target", "expect", "objective", "drill", "guessed", "fleet"];
+/// Defaults for a group that sets `calls` but no capacity or service time, and so acts as a proxy.
+const PROXY_DEFAULTS: &str = "capacity = 10000\nservice.constant.mean = '100us'\ncalls.passes_errors = true";
 
-/// What the fleet that clients use is called among others.
+/// The name of the front tier, which receives the clients' requests.
 pub const FRONT: &str = "front";
 
-/// A fleet that servers of another one call.
+/// A fleet that the servers of another fleet call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FleetBehind {
+    /// The `NAME` in `[fleet.NAME]`.
     pub name: String,
-    /// Its arrivals are those that are to be expected from the servers in front.
+    /// The dependency's settings. Its arrival rate is the expected rate of calls.
     pub scenario: Scenario,
-    /// Whose servers call it: 0 is the fleet in front, and `n` the one at `n - 1` in [`Scenario::behind`].
+    /// The calling fleet: 0 for the front tier, or `n` for [`Scenario::dependencies`]`[n - 1]`.
     pub caller: usize,
 }
 
 impl FleetBehind {
-    /// Its part of the file, without what it has from the rest and from its callers.
+    /// Serializes the dependency's table, without inherited keys and the derived arrival rate.
     pub fn to_toml(&self) -> String {
         let mut pairs = Keys::written(|keys| self.scenario.clone().keys(keys));
-        pairs.retain(|(key, _)| !OF_ALL.contains(&&**key) && !OF_FILE.contains(&&**key));
+        pairs.retain(|(key, _)| !INHERITED_KEYS.contains(&&**key) && !FILE_ONLY_KEYS.contains(&&**key));
         for (key, value) in &mut pairs {
             if let ("workload", Written::Table(pairs)) = (&**key, value) {
                 pairs.retain(|(key, _)| key != "arrivals");
@@ -58,15 +61,17 @@ impl FleetBehind {
     }
 }
 
-/// A [`FleetBehind`] as the file has it.
-pub struct Table {
+/// A dependency that has been discovered but not yet read into a [`Dependency`].
+pub struct DependencyTable {
     name: String,
+    /// Its table merged with the defaults and the inherited keys.
     tree: Node,
+    /// Numbered as in [`Dependency::caller`].
     caller: usize,
     has_zones: bool,
 }
 
-impl Table {
+impl DependencyTable {
     fn new(
         root: &Node,
         Entry {
@@ -76,7 +81,8 @@ impl Table {
         }: &Entry,
         caller: usize,
     ) -> Self {
-        // Callers of a database hear nothing of its load.
+        // Default to round robin, because callers usually know nothing of a dependency's load.
+        // The rate is a placeholder that `complete` replaces.
         let text = "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '1/s'";
         let mut tree = Node::built_in(text);
         let name = Node {
@@ -96,7 +102,7 @@ impl Table {
             },
             &|_| true,
         );
-        lay(&mut tree, root, &|key| OF_ALL.contains(&key));
+        lay(&mut tree, root, &|key| INHERITED_KEYS.contains(&key));
         lay(&mut tree, node, &|_| true);
         complete_groups(&mut tree);
         Self {
@@ -111,14 +117,15 @@ impl Table {
         join("fleet", &toml_tree::name(&self.name))
     }
 
-    /// Adds what follows from the servers that call.
+    /// Adds the settings that are derived from other fleets: the engine's time steps, the arrival
+    /// rate and the default load balancers.
     fn complete(&mut self, front: &Scenario, calling: &Scenario) {
         let engine = Written::Table(Keys::written(|keys| front.engine.clone().keys(keys)));
         let rate = calling.calls_per_s(&self.name);
-        let follows = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");
-        lay(&mut self.tree, &Node::built_in(&follows), &|_| true);
+        let derived = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");
+        lay(&mut self.tree, &Node::built_in(&derived), &|_| true);
         if !self.tree.has("nodes.count") {
-            // Each caller has a load balancer of its own, in its zone.
+            // By default each calling server has its own load balancer, in the same zone.
             let zones = if self.has_zones {
                 calling.server_zones()
             } else {
@@ -142,7 +149,7 @@ impl Table {
     }
 }
 
-/// The elements of `servers`.
+/// Returns the `[[servers]]` tables in `tree`.
 fn groups(tree: &mut Node) -> &mut [Node] {
     match tree.entry_mut("servers").map(|entry| &mut entry.node.value) {
         Some(Value::List(groups)) => groups,
@@ -150,7 +157,7 @@ fn groups(tree: &mut Node) -> &mut [Node] {
     }
 }
 
-/// A group that only calls is a proxy.
+/// Expands the `calls` shorthand in each group, and gives proxy groups their defaults.
 fn complete_groups(tree: &mut Node) {
     for group in groups(tree) {
         let Some(calls) = group.entry_mut("calls") else {
@@ -161,41 +168,36 @@ fn complete_groups(tree: &mut Node) {
             .iter()
             .any(|key| group.has(key))
         {
-            let mut proxy = Node::built_in(PROXY);
+            let mut proxy = Node::built_in(PROXY_DEFAULTS);
             lay(&mut proxy, group, &|_| true);
             *group = proxy;
         }
     }
 }
 
-/// Refuses these keys of a table, and leaves them out.
-fn refuse(
+/// Removes `keys` from the table at `path` and records an error for each one that was set.
+fn remove_forbidden_keys(
     reader: &mut SettingsReader<'_>,
-    table: (&str, &mut Node),
+    path: &str,
+    table: &mut Node,
     keys: &[&str],
-    why: [&str; 2],
+    Rejection { problem, fix }: &Rejection,
 ) {
-    let (
-        path,
-        Node {
-            value: Value::Table(entries),
-            ..
-        },
-    ) = table
-    else {
+    let Value::Table(entries) = &mut table.value else {
         return;
     };
     entries.retain(|Entry { key, key_place, .. }| {
-        let is_out = keys.contains(&&**key);
-        if is_out {
-            let error = reader.refuse_at(&join(path, key), Some(key_place), why[0]);
-            error.fix = Some(why[1].to_owned());
+        let is_forbidden = keys.contains(&&**key);
+        if is_forbidden {
+            let error = reader.refuse_at(&join(path, key), Some(key_place), problem);
+            error.fix = Some(fix.clone());
         }
-        !is_out
+        !is_forbidden
     });
 }
 
-/// The tables of the file, without keys that no fleet behind has.
+/// Returns the entries of the `[fleet]` table without the keys that a dependency may not set.
+/// Returns `None` if a value is not a table.
 fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
     let Some(fleet) = root.get("fleet") else {
         return Some(Vec::new());
@@ -225,123 +227,121 @@ fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
             error.fix = Some("choose another name".to_owned());
         }
         reader.errors.extend(one_word_for_policy(node));
-        let of_all = [
-            "is the same for all fleets",
-            "write it for the whole file, outside of [fleet]",
-        ];
-        refuse(
-            reader,
-            (&path, node),
-            &[&OF_ALL[..], &OF_FILE].concat(),
-            of_all,
-        );
+        let rejection = Rejection {
+            problem: "is the same for all fleets".into(),
+            fix: "write it for the whole file, outside of [fleet]".into(),
+        };
+        let keys = [&INHERITED_KEYS[..], &FILE_ONLY_KEYS].concat();
+        remove_forbidden_keys(reader, &path, node, &keys, &rejection);
         if let Some(workload) = node.entry_mut("workload") {
-            let called = [
-                "is not for a fleet that others call: their requests are its arrivals",
-                "leave it out",
-            ];
+            let rejection = Rejection {
+                problem: "is not for a fleet that others call: their requests are its arrivals".into(),
+                fix: "leave it out".into(),
+            };
             let path = join(&path, "workload");
-            refuse(
-                reader,
-                (&path, &mut workload.node),
-                &["arrivals", "sessions"],
-                called,
-            );
+            let keys = ["arrivals", "sessions"];
+            remove_forbidden_keys(reader, &path, &mut workload.node, &keys, &rejection);
         }
     }
     Some(entries)
 }
 
-/// Why servers of a fleet cannot call the one with this name; `None` if they can.
-fn problem(name: &str, caller: usize, known: &[Table], all: &[Entry]) -> Option<[String; 2]> {
+/// Why a setting is rejected, and how to fix it.
+struct Rejection {
+    problem: String,
+    fix: String,
+}
+
+/// Returns why the fleet `caller` cannot call the dependency `name`, or `None` if it can.
+fn check_call(name: &str, caller: usize, known: &[DependencyTable], all: &[Entry]) -> Option<Rejection> {
     let names: Vec<&str> = all.iter().map(|entry| &*entry.key).collect();
     if !names.contains(&name) {
-        let meant = nearest(name, &names).map(|meant| format!("did you mean `{meant}`?"));
+        let suggestion = nearest(name, &names).map(|suggestion| format!("did you mean `{suggestion}`?"));
         let fix =
-            meant.unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::name(name)));
-        return Some(["there is no such fleet".to_owned(), fix]);
+            suggestion.unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::name(name)));
+        return Some(Rejection { problem: "there is no such fleet".to_owned(), fix });
     }
     let other = known.iter().position(|table| table.name == name)?;
-    let mut way = std::iter::successors(Some(caller), |at| Some(known[at.checked_sub(1)?].caller));
-    if way.any(|at| at == other + 1) {
+    let mut callers = std::iter::successors(Some(caller), |at| Some(known[at.checked_sub(1)?].caller));
+    if callers.any(|at| at == other + 1) {
         let fix = "take out one of the calls of the circle".to_owned();
-        return Some([format!("`{name}` would wait for itself"), fix]);
+        return Some(Rejection { problem: format!("`{name}` would wait for itself"), fix });
     }
-    let by = known[other].caller;
-    (by != caller).then(|| {
-        let by = by
+    let other_caller = known[other].caller;
+    (other_caller != caller).then(|| {
+        let by = other_caller
             .checked_sub(1)
-            .map_or("the fleet in front".to_owned(), |by| {
-                format!("`{}`", known[by].name)
+            .map_or("the fleet in front".to_owned(), |index| {
+                format!("`{}`", known[index].name)
             });
         let fix =
             format!("write a second fleet that is like `{name}`, with its share of the servers");
-        [
-            format!("{by} calls `{name}` too, and that is not possible yet"),
-            fix,
-        ]
+        Rejection { problem: format!("{by} calls `{name}` too, and that is not possible yet"), fix }
     })
 }
 
-/// Finds the fleets behind, from the front to the back, and tells the reader what their calls cost.
-pub fn find(root: &mut Node, reader: &mut SettingsReader<'_>, source: &Source<'_>) -> Vec<Table> {
+/// Finds all dependencies breadth-first from the front tier, and stores the cost of calling each in
+/// `reader`.
+pub fn discover(root: &mut Node, reader: &mut SettingsReader<'_>, source: &Source<'_>) -> Vec<DependencyTable> {
     complete_groups(root);
     let Some(entries) = tables(root, reader) else {
         return Vec::new();
     };
-    let mut found: Vec<Table> = Vec::new();
+    let mut discovered: Vec<DependencyTable> = Vec::new();
     let mut caller = 0;
-    while caller <= found.len() {
-        let called = called(root, &mut found, &entries, caller, reader);
-        found.extend(
+    while caller <= discovered.len() {
+        let called = new_dependencies(root, &mut discovered, &entries, caller, reader);
+        discovered.extend(
             called
                 .into_iter()
-                .map(|entry| Table::new(root, entry, caller)),
+                .map(|entry| DependencyTable::new(root, entry, caller)),
         );
         caller += 1;
     }
-    let is_idle = |entry: &&Entry| found.iter().all(|table| table.name != entry.key);
-    // Its name may be misspelt where it is called.
-    if let (Some(idle), true) = (entries.iter().find(is_idle), reader.errors.is_empty()) {
-        let path = join("fleet", &toml_tree::name(&idle.key));
-        let error = reader.refuse_at(&path, Some(&idle.key_place), "nobody calls this fleet");
-        let name = quoted(&idle.key);
+    let is_unused = |entry: &&Entry| discovered.iter().all(|table| table.name != entry.key);
+    // Report an unused dependency only if there is no other error, such as a typo in `calls`.
+    if let (Some(unused), true) = (entries.iter().find(is_unused), reader.errors.is_empty()) {
+        let path = join("fleet", &toml_tree::name(&unused.key));
+        let error = reader.refuse_at(&path, Some(&unused.key_place), "nobody calls this fleet");
+        let name = quoted(&unused.key);
         error.fix = Some(format!(
             "add calls = {name} to the [[servers]] that need it"
         ));
     }
-    for table in found.iter_mut().rev() {
+    // Go back to front, because a fleet's cost includes that of its own dependencies.
+    for table in discovered.iter_mut().rev() {
         let scenario = Scenario::read(&mut reader.again(), &table.tree, source.custom);
         table.has_zones = !scenario.zone_names().is_empty();
-        let costs = scenario.cost_of_calls();
-        if costs.iter().all(|cost| cost.is_finite() && *cost > 0.0) {
-            reader.calls.insert(table.name.clone(), costs);
+        let cost = scenario.cost_of_calls();
+        let is_usable = |value: f64| value.is_finite() && value > 0.0;
+        if is_usable(cost.latency_ns) && is_usable(cost.capacity_per_s) {
+            reader.calls.insert(table.name.clone(), cost);
         }
     }
-    found
+    discovered
 }
 
-/// The fleets that the servers of one call, as far as they are not among the `known`.
-fn called<'e>(
+/// Returns the dependencies that the fleet `caller` calls and that are not yet `known`.
+fn new_dependencies<'e>(
     root: &mut Node,
-    known: &mut [Table],
+    known: &mut [DependencyTable],
     entries: &'e [Entry],
     caller: usize,
     reader: &mut SettingsReader<'_>,
 ) -> Vec<&'e Entry> {
-    let table = caller.checked_sub(1).map(|place| &mut known[place]);
+    let table = caller.checked_sub(1).map(|index| &mut known[index]);
     let path = table.as_ref().map_or(String::new(), |table| table.path());
     let groups = groups(table.map_or(root, |table| &mut table.tree)).to_vec();
     let mut new: Vec<&Entry> = Vec::new();
-    for (number, group) in groups.iter().enumerate() {
+    for (index, group) in groups.iter().enumerate() {
         let Some(node) = group.at("calls.fleet") else {
             continue;
         };
         let Value::Text(name) = &node.value else {
             continue;
         };
-        if let Some([problem, fix]) = problem(name, caller, known, entries) {
-            let path = join(&path, &format!("servers.{number}.calls.fleet"));
+        if let Some(Rejection { problem, fix }) = check_call(name, caller, known, entries) {
+            let path = join(&path, &format!("servers.{index}.calls.fleet"));
             reader.refuse(&Item { path, node }, problem).fix = Some(fix);
         } else if !known.iter().any(|table| table.name == *name)
             && !new.iter().any(|entry| entry.key == *name)
@@ -352,9 +352,10 @@ fn called<'e>(
     new
 }
 
-/// Reads them, and returns everything that is wrong with them. `reader` has read the fleet in front.
+/// Reads the dependencies into `front` and returns their errors. `reader` must have read the front
+/// tier.
 pub fn read(
-    tables: Vec<Table>,
+    tables: Vec<DependencyTable>,
     front: &mut Scenario,
     reader: &SettingsReader<'_>,
     source: &Source<'_>,
@@ -364,17 +365,17 @@ pub fn read(
         let calling = table
             .caller
             .checked_sub(1)
-            .map(|place| &front.behind[place].scenario);
+            .map(|index| &front.behind[index].scenario);
         table.complete(front, calling.unwrap_or(front));
         let mut reader = reader.again();
         let mut scenario = Scenario::read(&mut reader, &table.tree, source.custom);
-        let mut found = systems::errors(&mut scenario, &table.tree, &mut reader);
-        if found.is_empty() && scenario.policies.len() > 1 {
+        let mut fleet_errors = systems::errors(&mut scenario, &table.tree, &mut reader);
+        if fleet_errors.is_empty() && scenario.policies.len() > 1 {
             let problem = "names several policies, and a fleet behind has one so far";
             let fix = "compare them by a sweep over this key, or one by one with --set";
-            found.push(reader.locate(ConfigError::new("policy", problem).fix(fix)));
+            fleet_errors.push(reader.locate(ConfigError::new("policy", problem).fix(fix)));
         }
-        let comes_back =
+        let has_reconnecting_clients =
             |fault: &Fault| matches!(fault.kind, FaultKind::Reconnect { clients: 1.., .. });
         let clients = [
             (
@@ -384,27 +385,27 @@ pub fn read(
                     .iter()
                     .position(|kind| kind.closed_loop.is_some()),
             ),
-            ("faults", scenario.faults.iter().position(comes_back)),
+            ("faults", scenario.faults.iter().position(has_reconnecting_clients)),
         ];
-        found.extend(clients.into_iter().filter_map(|(key, number)| {
+        fleet_errors.extend(clients.into_iter().filter_map(|(key, index)| {
             let error = ConfigError::new(
-                format!("{key}.{}", number?),
+                format!("{key}.{}", index?),
                 "has clients, and only servers call this fleet",
             );
             Some(reader.locate(error.fix("move it to the fleet in front")))
         }));
-        // They are those of the file, or follow from it.
-        let is_own = |key: &str| !is_below(key, &OF_ALL) && !key.starts_with("workload.arrivals");
-        found.retain(|error| is_own(&error.key));
+        // Errors in inherited or derived keys are already reported for the front tier.
+        let is_local = |key: &str| !is_below(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals");
+        fleet_errors.retain(|error| is_local(&error.key));
         let path = table.path();
-        for error in &mut found {
+        for error in &mut fleet_errors {
             error.key = join(&path, &error.key);
             let fix = error.fix.take();
             let fix = fix.map(|fix| fix.replace("section [[", &format!("section [[{path}.")));
             error.fix = fix.map(|fix| fix.replace("[workload]", &format!("[{path}.workload]")));
         }
-        errors.append(&mut found);
-        let Table { name, caller, .. } = table;
+        errors.append(&mut fleet_errors);
+        let DependencyTable { name, caller, .. } = table;
         front.behind.push(FleetBehind {
             name,
             scenario,
@@ -414,14 +415,15 @@ pub fn read(
     errors
 }
 
-/// The row of `[fleet]`. [`Scenario::to_toml`] writes it, and [`read`] reads it.
-pub fn fleet_key(behind: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
+/// Marks the `fleet` key as known and validates the dependencies. [`read`] and
+/// [`Scenario::to_toml`] do the actual reading and writing.
+pub fn fleet_key(dependencies: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
     match keys {
         Keys::Read(reader, section) => drop(section.get(reader, "fleet")),
-        // `keys.toml` explains it.
+        // `keys.toml` documents this key.
         Keys::Write(_) | Keys::List(..) => {}
         Keys::Check(checker) => {
-            for FleetBehind { name, scenario, .. } in behind {
+            for FleetBehind { name, scenario, .. } in dependencies {
                 let errors = scenario.validate().err().into_iter().flatten();
                 let path = join("fleet", name);
                 checker.errors.extend(errors.map(|error| ConfigError {
@@ -434,10 +436,10 @@ pub fn fleet_key(behind: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
 }
 
 impl Scenario {
-    /// What is simulated of a fleet in [`Self::behind`]: the rules of its system, the times of this scenario, and random numbers
-    /// that no other fleet has.
+    /// Returns the scenario to simulate for the dependency at `index`. It has its policy's load
+    /// balancer settings, this scenario's timing and network, and a seed of its own.
     #[must_use]
-    pub fn to_run(&self, place: usize) -> Self {
+    pub fn to_run(&self, index: usize) -> Self {
         let Self {
             duration_ns,
             warmup_ns,
@@ -451,19 +453,20 @@ impl Scenario {
             duration_ns: *duration_ns,
             warmup_ns: *warmup_ns,
             drain_ns: *drain_ns,
-            seed: mix(seed ^ (place as u64 + 1)),
+            seed: mix(seed ^ (index as u64 + 1)),
             network: network.clone(),
             engine: engine.clone(),
-            ..self.behind[place].scenario.under(0).into_owned()
+            ..self.behind[index].scenario.under(0).into_owned()
         }
     }
 
-    /// The place of a fleet in [`Self::behind`].
+    /// Returns the index in [`Self::dependencies`] of the dependency called `fleet`.
     pub fn place_of(&self, fleet: &str) -> Option<usize> {
-        self.behind.iter().position(|own| own.name == fleet)
+        self.behind.iter().position(|dependency| dependency.name == fleet)
     }
 
-    /// For each fleet, from the front to the back, the number of the one that each group of its servers calls; 0: none.
+    /// Returns, for each fleet and each of its server groups, the fleet that the group calls.
+    /// Fleets are numbered as in [`Dependency::caller`], and 0 means that the group calls none.
     pub fn called_by_group(&self) -> Vec<Vec<usize>> {
         let fleets = std::iter::once(self).chain(self.behind.iter().map(|fleet| &fleet.scenario));
         let number = |(_, group): (_, &ServerGroup)| {
@@ -479,7 +482,8 @@ impl Scenario {
         fleets.map(called).collect()
     }
 
-    /// How long the end of a call takes to its server [ns]: a load balancer behind is near it, but not a part of it.
+    /// Returns the delay from a dependency's load balancer back to the calling server. The two are
+    /// close together but simulated separately.
     pub fn hop_ns(&self) -> Nanos {
         self.network.server_node.min_ns()
     }

@@ -1,5 +1,7 @@
-//! `[target]` and `[expect]`: confidence intervals and bounds of metrics. Their keys are metrics. And `[workload.goals]`: what
-//! single answers must keep.
+//! Tables that set goals for results.
+//!
+//! `[target]` sets confidence intervals, and `[expect]` and `[objective]` set bounds. Their keys
+//! are metric names. `[workload.goals]` sets latency targets for individual LLM responses.
 
 use super::PolicyConfig;
 use crate::base::statistics::target::{HalfWidth, Target};
@@ -8,12 +10,13 @@ use crate::document::prelude::*;
 use crate::document::reader::enter;
 
 settings! {
-    /// When an answer of a language model is in time; it must keep both. Only such answers count for `goodput_per_s`.
+    /// Latency targets for an LLM response. Only responses that meet both count toward
+    /// `goodput_per_s`.
     #[derive(Copy, Eq)]
     pub struct TokenGoals {
-        /// Longest time to the first token. Shorter: fewer answers are in time.
+        /// Maximum time to first token (TTFT) for a response to count as goodput.
         "first_token" => first_token_ns: Option<Nanos> = None, Or("any", POSITIVE_TIME);
-        /// Longest mean time between two tokens. Shorter: fewer answers are in time.
+        /// Maximum mean time per output token (TPOT) for a response to count as goodput.
         "token_gap" => token_gap_ns: Option<Nanos> = None, Or("any", POSITIVE_TIME);
     }
 }
@@ -21,18 +24,20 @@ settings! {
 /// A bound on the mean of a metric over the replications.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Expectation {
-    /// `None`: all policies.
+    /// The policy that the bound applies to, or `None` for all policies.
     pub policy: Option<String>,
+    /// The metric's name, with a prefix if it refers to a dependency or a request kind.
     pub metric: String,
-    /// `<`, `<=`, `>` or `>=`.
+    /// The operator: `<`, `<=`, `>` or `>=`.
     pub comparison: &'static str,
+    /// The value that the metric is compared with.
     pub bound: f64,
 }
 
-/// The longer ones first: `<=` also starts with `<`.
+/// The comparison operators. Longer ones come first, because `<=` also starts with `<`.
 const COMPARISONS: [&str; 4] = ["<=", ">=", "<", ">"];
 
-/// Parses `">= 0.99"`.
+/// Parses a bound such as `">= 0.99"`.
 fn parse_bound(text: &str) -> Option<(&'static str, f64)> {
     let text = text.trim();
     let comparison = COMPARISONS
@@ -43,7 +48,7 @@ fn parse_bound(text: &str) -> Option<(&'static str, f64)> {
     bound.is_finite().then_some((comparison, bound))
 }
 
-/// Reports that `name`, part of the key of `item`, is none of `known`.
+/// Records that `name`, which is part of the key of `item`, is not one of `known`.
 fn refuse_name(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
@@ -55,61 +60,65 @@ fn refuse_name(
     let place = reader.key_place(&item.path);
     let error = reader.refuse_at(&item.path, place.as_ref(), problem);
     error.allowed = Some(allowed);
-    error.fix = nearest(name, known).map(|meant| format!("did you mean `{meant}`?"));
+    error.fix = nearest(name, known).map(|suggestion| format!("did you mean `{suggestion}`?"));
 }
 
-/// The policy and the metric that a name is made of. That of a fleet behind is a part of the metric: `database.utilisation`.
-fn parts<'n>(
+/// Splits `name` into an optional policy and a metric. Returns `None` if either is unknown.
+///
+/// A prefix that names a dependency or a request kind stays part of the metric, as in
+/// `database.utilisation`.
+fn split_metric_name<'n>(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
     name: &'n str,
     policies: &[PolicyConfig],
 ) -> Option<(Option<&'n str>, &'n str)> {
-    let (whose, metric) = name.rsplit_once('.').unwrap_or(("", name));
+    let (prefix, metric) = name.rsplit_once('.').unwrap_or(("", name));
     if let Some(metrics) = reader.metrics.filter(|metrics| !metrics.contains(&metric)) {
         let problem = format!("there is no metric `{metric}`");
         let allowed = "a metric of `lbsim list metrics`".into();
         refuse_name(reader, item, metric, metrics, problem, allowed);
         return None;
     }
-    // The fleets behind are read later.
-    if whose.is_empty()
-        || reader.calls.contains_key(whose)
-        || reader.kinds.iter().any(|kind| kind == whose)
+    // Dependencies are read later, so only their names are available here.
+    if prefix.is_empty()
+        || reader.calls.contains_key(prefix)
+        || reader.kinds.iter().any(|kind| kind == prefix)
     {
         return Some((None, name));
     }
-    let fleets: Vec<String> = reader.calls.keys().chain(&reader.kinds).cloned().collect();
+    let other_prefixes: Vec<String> = reader.calls.keys().chain(&reader.kinds).cloned().collect();
     let names = policies.iter().map(|policy| -> &str { policy.name() });
-    let names: Vec<&str> = names.chain(fleets.iter().map(String::as_str)).collect();
-    if names.contains(&whose) {
-        return Some((Some(whose), metric));
+    let names: Vec<&str> = names.chain(other_prefixes.iter().map(String::as_str)).collect();
+    if names.contains(&prefix) {
+        return Some((Some(prefix), metric));
     }
-    // An override of the policies does not make the expectations of the others an error.
+    // An override may deselect a policy. Bounds on that policy are then dropped silently.
     if !reader.is_overridden("policy") {
-        let problem = format!("the scenario has no policy `{whose}`, and no such fleet");
-        refuse_name(reader, item, whose, &names, problem, names.join(", "));
+        let problem = format!("the scenario has no policy `{prefix}`, and no such fleet");
+        refuse_name(reader, item, prefix, &names, problem, names.join(", "));
     }
     None
 }
 
-/// The entries of a table whose keys are metrics, `"two_choices.latency_p99"` also as nested tables.
+/// Returns the entries of a table keyed by metric name. Nested tables are flattened to dotted names
+/// such as `two_choices.latency_ms_p99`.
 fn entries<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Vec<(String, Item<'t>)> {
     Section::open(reader, item);
-    let mut found = Vec::new();
+    let mut flattened = Vec::new();
     for entry in item.node.entries() {
         let inner = enter(reader, join(&item.path, &entry.key), entry);
         if let Value::Table(_) = entry.node.value {
             let below = entries(reader, &inner).into_iter();
-            found.extend(below.map(|(name, item)| (join(&entry.key, &name), item)));
+            flattened.extend(below.map(|(name, item)| (join(&entry.key, &name), item)));
         } else {
-            found.push((entry.key.clone(), inner));
+            flattened.push((entry.key.clone(), inner));
         }
     }
-    found
+    flattened
 }
 
-/// One row for all metrics.
+/// Appends a single reference entry that stands for all metrics.
 fn list(unit: &'static str, range: &'static str, key: Key, keys: &mut Vec<Key>) {
     keys.push(Key {
         path: join(key.path, "METRIC").leak(),
@@ -131,14 +140,14 @@ fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Written {
     )
 }
 
-/// `[target]`.
+/// The value type of `[target]`.
 pub(super) struct HalfWidths;
 
 impl Kind<Vec<Target>> for HalfWidths {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Target>> {
         let mut targets = Vec::new();
         for (metric, item) in entries(reader, item) {
-            if parts(reader, &item, &metric, &[]).is_none() {
+            if split_metric_name(reader, &item, &metric, &[]).is_none() {
                 continue;
             }
             let read = match &item.node.value {
@@ -167,14 +176,14 @@ impl Kind<Vec<Target>> for HalfWidths {
     }
 }
 
-/// `[expect]` of a scenario with these policies.
+/// The value type of `[expect]` and `[objective]`. It holds the policies that a bound may name.
 pub(super) struct Bounds<'a>(pub &'a [PolicyConfig]);
 
 impl Kind<Vec<Expectation>> for Bounds<'_> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Expectation>> {
         let mut expectations = Vec::new();
         for (name, item) in entries(reader, item) {
-            let Some((policy, metric)) = parts(reader, &item, &name, self.0) else {
+            let Some((policy, metric)) = split_metric_name(reader, &item, &name, self.0) else {
                 continue;
             };
             let Some(written) = text(reader, &item) else {

@@ -1,30 +1,30 @@
-//! `[gossip]`: how load balancers share what they know of the servers.
+//! The `[gossip]` table: how load balancers share load reports with each other.
 
 use crate::base::time::{MILLISECOND, Nanos};
 use crate::document::prelude::*;
 
 settings! {
+    /// Timing and content of the gossip between load balancers.
     pub struct GossipConfig {
-        /// Mean time between two rounds of a node; without [gossip] nodes tell each other nothing. Shorter: fresher
-        /// views, more messages.
+        /// Mean time between the gossip rounds of one load balancer. There is no gossip without a
+        /// `[gossip]` table.
         "interval" => interval_ns: Nanos = 200 * MILLISECOND, INTERVAL;
-        /// Each gap is interval x U(1 - jitter, 1 + jitter). Higher: rounds spread out.
+        /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).
         "jitter" => jitter: f64 = 0.0, at_least(0.0).below(1.0), "0";
-        /// How rounds of nodes lie to each other: each in a phase of its own, all at once, or at random with
-        /// exponential gaps. together: messages come in bursts. poisson: some news waits long for its round.
+        /// Timing of the rounds. `spread`: each load balancer has its own phase. `together`: all
+        /// start at the same moment. `poisson`: gaps are exponentially distributed.
         "rounds" => rounds: GossipRounds = GossipRounds::Spread, OneOf;
-        /// Peers a node turns to in a round, drawn anew each time. More: news spreads in fewer rounds, more messages.
+        /// Number of peers contacted per round, chosen at random each time.
         "fanout" => fanout: u32 = 1, Within("1 to nodes.count - 1", count(..).of("nodes"));
-        /// Which way news goes: to the peers, from them, or both. push_pull: fewest rounds, more messages each.
+        /// Direction of an exchange: to the peer (`push`), from it (`pull`), or both (`push_pull`).
+        /// `push_pull` needs the fewest rounds but more messages per round.
         "mode" => mode: GossipMode = GossipMode::PushPull, OneOf;
-        /// What is sent: what the other side lacks, or all that is known. full: bytes grow with the servers instead of
-        /// with the changes.
+        /// What a message contains. `delta`: only what the peer lacks. `full`: the whole view,
+        /// whose size grows with the number of servers.
         "payload" => payload: GossipPayload = GossipPayload::Delta, OneOf;
-        /// Largest message; a delta is cut there and goes on in the next exchange. Lower: smaller messages, news comes
-        /// later when there is much.
+        /// Maximum message size. A larger delta is truncated and continues in the next exchange.
         "mtu_bytes" => mtu_bytes: u32 = 65_507, count(200..=65_507).of("bytes");
-        /// Chance that a packet is lost. A message of several packets needs all of them. Higher: news spreads more
-        /// slowly.
+        /// Probability that a packet is lost. A message is lost if any of its packets is.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
         => Self::check;
     }
@@ -43,15 +43,20 @@ settings! {
     /// Whether the load balancer that starts a round sends or receives heartbeat data.
     #[derive(Copy, Eq)]
     pub enum GossipMode {
+        /// It sends its data to the peer.
         "push" => Push;
+        /// It requests the peer's data.
         "pull" => Pull;
+        /// It does both.
         "push_pull" => PushPull;
     }
 
+    /// What a gossip message contains.
     #[derive(Copy, Eq)]
     pub enum GossipPayload {
         /// What the receiver lacks according to its digest.
         "delta" => Delta;
+        /// The sender's whole view.
         "full" => Full;
     }
 }
@@ -61,8 +66,8 @@ impl GossipConfig {
         let nodes = checker.limits.nodes;
         let message = "exponential gaps have a spread of their own; \
                        help: leave jitter out, or write gossip.rounds = \"spread\"";
-        let fine = self.jitter == 0.0 || self.rounds != GossipRounds::Poisson;
-        checker.check(fine, "jitter", &["rounds"], message);
+        let is_valid = self.jitter == 0.0 || self.rounds != GossipRounds::Poisson;
+        checker.check(is_valid, "jitter", &["rounds"], message);
         let message = "a single node has no other to gossip with; \
                        help: leave [gossip] out, or write nodes.count = 2 or more";
         checker.check(nodes > 1, "", &["nodes.count"], message);

@@ -1,19 +1,22 @@
-//! `[[guessed]]`: values that nobody has stated. `lbsim import` writes them where files leave something open.
+//! The `[[guessed]]` tables: values that are assumed rather than known. `lbsim import` writes them
+//! when its input leaves a setting open.
 
 use std::fmt;
 
 use super::Scenario;
 use super::drill::as_written;
 use crate::document::prelude::*;
-use crate::document::toml_tree::Text as Layer;
+use crate::document::toml_tree;
 
 settings! {
+    /// A scenario key whose value is assumed.
     pub struct Guess {
-        /// A key whose value nobody has stated. Whoever sets it, in the file or by `--set`, settles it. No effect on results.
+        /// Key whose value is assumed. Changing it in the file or setting it with `--set` removes
+        /// the assumption. Does not affect results.
         "key" => key: String = "servers.0.capacity".to_owned(), Text("a key of the scenario"), "required";
-        /// What it has as long as it is a guess.
+        /// The assumed value.
         "value" => value: String = "16".to_owned(), as_written("any value"), "required";
-        /// What is to be found out, and how to say it.
+        /// Hint that tells the user what to find out and how to set it.
         "ask" => ask: String = "How busy are your servers?".to_owned(), Text("a question"), "required";
     }
 }
@@ -24,38 +27,39 @@ impl fmt::Display for Guess {
     }
 }
 
-/// Leaves out what is settled: the key has another value, or one that is not from the file.
+/// Removes the assumptions that the user has overridden: those whose key has a different value or
+/// was set outside the file.
 pub fn settle(root: &mut Node) {
-    let is_guess = |row: &Node| {
+    let is_still_assumed = |row: &Node| {
         let (Some(key), Some(value)) = (row.get("key"), row.get("value")) else {
             return true;
         };
         let Value::Text(key) = &key.value else {
             return true;
         };
-        root.at(key).is_some_and(|found| {
-            found.place.text == Layer::File && found.value.to_string() == value.value.to_string()
+        root.at(key).is_some_and(|actual| {
+            actual.place.text == toml_tree::Text::File && actual.value.to_string() == value.value.to_string()
         })
     };
     let Some(Value::List(rows)) = root.get("guessed").map(|rows| &rows.value) else {
         return;
     };
-    let left = rows.iter().filter(|row| is_guess(row)).cloned().collect();
-    root.entry_mut("guessed").expect("it is there").node.value = Value::List(left);
+    let remaining = rows.iter().filter(|row| is_still_assumed(row)).cloned().collect();
+    root.entry_mut("guessed").expect("the key was found above").node.value = Value::List(remaining);
 }
 
 impl Scenario {
-    /// Guesses on which it depends how busy the servers are, each question once. As long as there are any, nobody can tell how much
-    /// more traffic they carry, or how many of them are enough.
+    /// Returns the assumptions that affect server utilization, without consecutive duplicates of a
+    /// hint. Headroom and minimum size cannot be determined while there are any.
     pub fn guesses_of_load(&self) -> Vec<&Guess> {
-        let is_of_load = |guess: &&Guess| {
+        let affects_load = |assumption: &&Guess| {
             ["servers.", "workload.arrivals"]
                 .iter()
-                .any(|part| guess.key.contains(part))
+                .any(|part| assumption.key.contains(part))
         };
-        let mut found: Vec<&Guess> = self.guessed.iter().filter(is_of_load).collect();
-        found.dedup_by(|a, b| a.ask == b.ask);
-        found
+        let mut assumptions: Vec<&Guess> = self.guessed.iter().filter(affects_load).collect();
+        assumptions.dedup_by(|a, b| a.ask == b.ask);
+        assumptions
     }
 }
 
@@ -64,28 +68,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_guess_is_settled_by_whoever_sets_its_key() {
+    fn setting_a_key_removes_its_assumption() {
         let file = "name = 'x'\nduration = '1s'\nworkload.arrivals.poisson.rate = '60%'\n\
                     [[servers]]\ncapacity = 16\nservice.exponential.mean = '50ms'\n";
-        let guess = |key: &str, value: &str| {
+        let assumption = |key: &str, value: &str| {
             format!("[[guessed]]\nkey = '{key}'\nvalue = {value}\nask = '{key}?'\n")
         };
-        let guesses = [
-            guess("servers.0.capacity", "16"),
-            guess("servers.0.service.exponential.mean", "'50ms'"),
-            guess("workload.arrivals.poisson.rate", "'60%'"),
+        let assumptions = [
+            assumption("servers.0.capacity", "16"),
+            assumption("servers.0.service.exponential.mean", "'50ms'"),
+            assumption("workload.arrivals.poisson.rate", "'60%'"),
         ];
-        let text = file.to_owned() + &guesses.concat();
-        let left = |text: &str, overrides: &[(&str, &str)]| {
-            let own = overrides
+        let text = file.to_owned() + &assumptions.concat();
+        let remaining = |text: &str, overrides: &[(&str, &str)]| {
+            let owned = overrides
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()));
-            let scenario = Scenario::parse(text, &own.collect::<Vec<_>>(), &|_| Err(String::new()));
+            let scenario = Scenario::parse(text, &owned.collect::<Vec<_>>(), &|_| Err(String::new()));
             let scenario = scenario.expect("valid");
             scenario
                 .guesses_of_load()
                 .iter()
-                .map(|guess| guess.key.clone())
+                .map(|assumption| assumption.key.clone())
                 .collect::<Vec<_>>()
         };
         let [capacity, service, rate] = [
@@ -93,15 +97,15 @@ mod tests {
             "servers.0.service.exponential.mean",
             "workload.arrivals.poisson.rate",
         ];
-        assert_eq!(left(&text, &[]), [capacity, service, rate]);
+        assert_eq!(remaining(&text, &[]), [capacity, service, rate]);
         assert_eq!(
-            left(&text.replace("\ncapacity = 16", "\ncapacity = 8"), &[]),
+            remaining(&text.replace("\ncapacity = 16", "\ncapacity = 8"), &[]),
             [service, rate]
         );
-        // Who says the same value knows it.
-        assert_eq!(left(&text, &[(capacity, "16"), (rate, "900/s")]), [service]);
+        // An override confirms the value even if it equals the assumed one.
+        assert_eq!(remaining(&text, &[(capacity, "16"), (rate, "900/s")]), [service]);
         assert_eq!(
-            left(
+            remaining(
                 &text,
                 &[("servers.0.service", "{ constant = { mean = '9ms' } }")]
             ),

@@ -1,5 +1,6 @@
-//! When a load balancer considers a server available: `[discovery]`, `[health_checks]`,
-//! `[outlier_ejection]`, `[trust]`, `[view]`, `on_no_server`.
+//! Settings that decide whether a load balancer considers a server available: `[discovery]`,
+//! `[health_checks]`, `[outlier_ejection]`, `[trust]`, `[view]`, the circuit breakers and
+//! `on_no_server`.
 
 use super::Backoff;
 use crate::base::rng::Stream;
@@ -8,290 +9,336 @@ use crate::document::prelude::*;
 use crate::policy::view::inspector::TrustConfig;
 
 settings! {
+    /// Service discovery, health checking and circuit breaking in a load balancer.
     pub struct HealthConfig {
+        /// How the load balancer learns which servers exist.
         "discovery" => discovery: DiscoveryConfig = DiscoveryConfig::default(), Table;
+        /// Active health checks, if enabled.
         "health_checks" => health_checks: Option<HealthChecks> = None, optional(Table);
+        /// Passive health checks, if enabled.
         "outlier_ejection" => outlier_ejection: Option<OutlierEjection> = None, optional(Table);
-        /// When fewer servers than this share pass checks and are not ejected, a node panics: it ignores both, and uses
-        /// silent servers too. 0: never; 0.000001: only when none is left, as AWS. Higher: panics earlier.
+        /// Fraction of healthy servers below which a load balancer panics. It then ignores health
+        /// checks, ejections and missing heartbeats. 0 disables panic; 0.000001 panics only when no
+        /// server is healthy, as AWS does.
         "panic_threshold" => panic_threshold: f64 = 0.5, at_least(0.0).to(1.0);
-        /// Most requests that a load balancer has under way at once; it answers errors to all others. Lower: protects
-        /// servers, and turns peaks into errors.
+        /// Maximum requests in flight at one load balancer. Further requests fail immediately.
         "max_requests" => max_requests: Option<u32> = None, Or("unlimited", count(1..).of("requests"));
-        /// Most connections to all servers together, each with one request as in HTTP/1; further requests wait for one. Lower:
-        /// servers that are slow or hang hold up the requests of all others.
+        /// Maximum connections from one load balancer to all servers, each carrying one request as
+        /// in HTTP/1. Further requests wait for a connection, so slow or hung servers can block all
+        /// traffic.
         "max_connections" => max_connections: Option<u32> = None, Or("unlimited", count(1..).of("connections"));
-        /// Most requests that wait for one of max_connections; it answers errors to all others. Lower: errors in place of waits.
+        /// Maximum requests that wait for one of `max_connections`. Further requests fail
+        /// immediately.
         "max_pending" => max_pending: Option<u32> = None, Or("unlimited", count(..).of("requests"));
-        /// What becomes of a request for which no server is eligible. least_bad: the least loaded of those that come
-        /// closest gets it.
+        /// What to do with a request when no server is eligible. `reject`: fail it. `least_bad`:
+        /// send it to the least loaded of the servers that are closest to being eligible.
         "on_no_server" => on_no_server: OnNoServer = OnNoServer::Reject, OneOf;
         => Self::check;
     }
 
-    /// What load balancers make of the reports of servers.
+    /// How load balancers treat the load reports that they receive.
     #[derive(Copy)]
     pub struct Reports {
+        /// Plausibility checks on load reports, if enabled.
         "trust" => trust: Option<TrustConfig> = None, optional(Table);
+        /// Whether every view is replaced with the true server state at each quantum boundary.
         oracle: bool = false, view;
     }
 
+    /// How load balancers learn that servers were added or removed.
     pub struct DiscoveryConfig {
-        /// Servers that a node knows at the start; the others from their first report on. empty: nothing is served before the
-        /// first heartbeats.
+        /// Servers that a load balancer knows at the start. `configured`: all initial servers.
+        /// `empty`: none until their first heartbeats arrive.
         "initial" => configured: bool = true, Words(&[("configured", true), ("empty", false)]);
+        /// A gradual ramp-up of traffic to a server that has become available.
         "slow_start" => slow_start: Option<SlowStart> = None, optional(Table);
-        /// Without heartbeats: how long it takes until the nodes are told that a server was added, drains or leaves. never: their
-        /// list of servers is a file, and nobody changes it. Longer: requests for servers that are gone.
+        /// Time until load balancers learn that a server was added, is draining or was removed.
+        /// Applies only without heartbeats. `never` models a static server list.
         "delay" => delay_ns: Option<Nanos> = Some(SECOND), Or("never", TIME);
-        /// Without heartbeats: whether the nodes are also told of servers that crash and come back. true: as by
-        /// Kubernetes, which sees that a container has ended. Crashes without any sign stay unknown.
+        /// Whether service discovery also reports crashes and recoveries, as Kubernetes does when a
+        /// container exits. Silent crashes are never reported. Applies only without heartbeats.
         "crashes" => tells_crashes: bool = false, Flag;
-        /// When health checks or ejections have just changed which servers are used, further changes wait this long and come
-        /// together. Longer: while several servers fail, they are used for longer.
+        /// After health checks or ejections change the set of available servers, further changes
+        /// are batched for this long. Failed servers stay in use in the meantime.
         "merge_window" => merge_window_ns: Option<Nanos> = None, Or("off", POSITIVE_TIME);
-        /// A server that left for good is forgotten after this time. Shorter than the oldest message on its way: a
-        /// server that left comes back as a ghost.
+        /// Time for which a load balancer remembers that a server was removed. If an older message
+        /// arrives after this time, the server reappears in the view.
         "tombstone_ttl" => tombstone_ttl_ns: Nanos = 60 * SECOND, POSITIVE_TIME;
     }
 
-    /// A server that became available `t` ago has the part `max(floor, (t / window) ^ (1 / aggression))` of its weight. Under
-    /// policies without weights it is really used with this probability; otherwise the policy selects again, without this
-    /// server. The defaults of aggression and floor are Envoy's.
+    /// Slow start. A server that became available `t` ago gets the fraction `max(floor, (t /
+    /// window) ^ (1 / aggression))` of its weight.
+    ///
+    /// With an unweighted policy, a selection of that server is accepted with this probability.
+    /// Otherwise the policy selects again without it. The defaults of `aggression` and `floor` are
+    /// Envoy's.
     #[derive(Copy)]
     pub struct SlowStart {
-        /// For so long after a node finds a server available, it has only a part of its weight: max(floor, (t / window) ^
-        /// (1 / aggression)). Longer: gentler on cold servers, slower to relieve the others.
+        /// Time over which a newly available server ramps up to its full weight. At time t its
+        /// fraction is max(floor, (t / window) ^ (1 / aggression)).
         "window" => window_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
-        /// Shape of the slow start; 1 is a straight line. Higher: quicker at first.
+        /// Shape of the ramp. 1 is linear, and higher values rise faster at first.
         "aggression" => aggression: f64 = 1.0, above(0.0).to(100.0), "1";
-        /// The weight rises in so many equal steps, the first at once. 16: HAProxy.
+        /// Number of equal steps in the ramp. The first is taken immediately. HAProxy uses 16.
         "steps" => steps: Option<u32> = None, optional(count(1..=1000).of("steps"));
-        /// Least part of the weight. Higher: more requests at first.
+        /// Minimum fraction of the weight during the ramp.
         "floor" => floor: f64 = steps.map_or(0.1, |steps| 1.0 / f64::from(steps)),
             above(0.0).to(1.0), "0.1, or one step";
     }
 
-    /// Active checks. The defaults of next, interval, fall and rise are `HAProxy`'s.
+    /// Active health checks. The defaults of `next`, `interval`, `fall` and `rise` are HAProxy's.
     #[derive(Copy)]
     pub struct HealthChecks {
-        /// What a check is. connection: every server that is up accepts it at once, however busy, and so does one that hangs:
-        /// the kernel accepts. request: it waits in the server's queue and fails as requests do, so overloaded servers go out
-        /// of use. token: it also asks the language model for a token, so an engine that stands still is noticed.
+        /// What a check tests. `connection`: the kernel accepts a connection, so busy and hung
+        /// servers pass. `request`: the check queues and fails like a request, so overloaded
+        /// servers are marked down. `token`: the LLM must also generate a token, which detects a
+        /// stalled engine.
         "kind" => kind: CheckKind = CheckKind::Connection, OneOf;
-        /// When a server is checked again.
+        /// When the next check is sent. `after_end`: one interval after the last check ended
+        /// (HAProxy, Envoy). `beat`: one interval after it was sent (AWS, Kubernetes). `rounds`:
+        /// servers are checked in sequence, one round per interval (Traefik). `reconnect`: only
+        /// after the connection breaks (gRPC, Linkerd).
         "next" => next: NextCheck = NextCheck::AfterEnd, OneOf;
-        /// Time between two checks of a server by a node; without [health_checks] there are none. Shorter: faster
-        /// detection, more messages.
+        /// Time between checks of one server by one load balancer. There are no checks without a
+        /// `[health_checks]` table.
         "interval" => interval_ns: Nanos = 2 * SECOND, INTERVAL;
-        /// The same while a server is on its way out or back, and until the first check of one that was ejected by `ends =
-        /// "checks"`: fastinter of HAProxy. Shorter: quicker decisions.
+        /// Interval while a server is changing between up and down (`fastinter` in HAProxy). Also
+        /// used for the first check after an ejection with `ends = "checks"`.
         "fast_interval" => fast_interval_ns: Option<Nanos> = None, optional(INTERVAL), "the interval";
-        /// The same for a server that is out and has passed no check since: downinter of HAProxy. Shorter: quicker to return.
+        /// Interval for a server that is down and has not passed a check since (`downinter` in
+        /// HAProxy).
         "down_interval" => down_interval_ns: Option<Nanos> = None, optional(INTERVAL), "the interval";
-        /// An answer later than this is none. Shorter: faster detection, more false alarms.
+        /// Time after which a check without a response fails.
         "timeout" => timeout_ns: Nanos = *interval_ns,
             Within("at least a round trip; with next = \"beat\" to the interval", POSITIVE_TIME), "the interval";
-        /// Failures in a row after which a server is out. More: slower, fewer false alarms.
+        /// Consecutive failed checks before a server is marked down.
         "fall" => fall: u32 = 3, count(1..).of("checks");
-        /// The same if the last response was an error, or that the server is full. 1: out at once, as Envoy.
+        /// Replaces `fall` when the last check got an error or was rejected by a full server. Envoy
+        /// uses 1.
         "fall_on_errors" => fall_on_errors: u32 = *fall, count(1..).of("checks"), "as fall";
-        /// Successes in a row after which it is back. More: slower to return, less flapping.
+        /// Consecutive passed checks before a server is marked up again.
         "rise" => rise: u32 = 2, count(1..).of("checks");
-        /// Whether a node checks all servers at the same moment. true: as Envoy, servers that fail together leave and return
-        /// together. false: each server has a moment of its own.
+        /// Whether a load balancer checks all servers at the same moment, as Envoy does. Otherwise
+        /// the checks are staggered.
         "together" => are_together: bool = false, Flag;
-        /// Whether a passed check ends an ejection too. true: as Envoy, HAProxy and Traefik. false: it lasts its time, as in
-        /// Istio, where Kubernetes checks.
+        /// Whether a passed check also ends an ejection, as in Envoy, HAProxy and Traefik. Use
+        /// false for Istio, where Kubernetes runs the checks.
         "end_ejections" => end_ejections: bool = true, Flag;
-        /// Whether an added server is used before its first check; this check alone decides. out: no request for a server
-        /// that is not ready, and later relief.
+        /// Whether an added server gets requests before its first check (`in`) or not (`out`). The
+        /// first check alone decides its state.
         "new_servers" => new_servers_are_out: bool = false, Words(&[("in", false), ("out", true)]);
         => Self::check;
     }
 
+    /// What an active health check tests.
     #[derive(Copy, Eq)]
     pub enum CheckKind {
+        /// The server's kernel accepts a connection.
         "connection" => Connection;
+        /// The server responds to a request that queues like any other.
         "request" => Request;
+        /// An LLM server responds to a request and generates a token.
         "token" => Token;
     }
 
+    /// When the next health check of a server is sent.
     #[derive(Copy)]
     pub enum NextCheck {
-        /// An interval after the last one has ended: HAProxy, Envoy.
+        /// One interval after the last check ended, as in HAProxy and Envoy.
         "after_end" => AfterEnd;
-        /// An interval after the last one was sent: AWS, Kubernetes.
+        /// One interval after the last check was sent, as in AWS and Kubernetes.
         "beat" => Beat;
-        /// One server after the other, in rounds that start an interval apart. Servers that are out have rounds of their
-        /// own: Traefik.
+        /// Servers are checked in sequence, in rounds that start one interval apart. Servers that
+        /// are down have separate rounds. This is what Traefik does.
         "rounds" => Rounds;
-        /// No checks while the connection stands. When it breaks, the server is out of use at once, and is tried again
-        /// after growing waits: gRPC, Linkerd.
+        /// No checks while the connection is open. When it breaks, the server is marked down
+        /// immediately and reconnection uses this backoff, as in gRPC and Linkerd.
         "reconnect" => Reconnect(waits: Backoff = Backoff::default(), Table);
     }
 
-    /// Passive checks, by responses. The defaults are Envoy's.
+    /// Passive health checks, which eject servers based on their responses. The defaults are
+    /// Envoy's.
     #[derive(Copy)]
     pub struct OutlierEjection {
-        /// Errors, losses and timeouts in a row after which a node ejects a server; 0: never. Without
-        /// [outlier_ejection] no server is ejected. Fewer: faster, more ejections by chance.
+        /// Consecutive errors, lost requests and timeouts before a load balancer ejects a server. 0
+        /// disables this rule. No server is ejected without an `[outlier_ejection]` table.
         "consecutive_failures" => consecutive_failures: u32 = 5, count(..).of("responses");
-        /// Whether answers to the fault `bad_requests` count as failures of their server. true: a client can put a healthy server out.
+        /// Whether responses to the `bad_requests` fault count as server failures. If so, one
+        /// client can get a healthy server ejected.
         "client_errors" => client_errors: bool = false, Flag;
-        /// Eject servers whose success rate is far below the others'.
+        /// Eject servers whose success rate is far below that of the others.
         "success_rate" => success_rate: Option<SuccessRate> = Some(SuccessRate::default()),
             Or("off", Table), "on";
-        /// Eject servers that fail a large share of their requests.
+        /// Eject servers whose error rate exceeds a fixed threshold.
         "failure_share" => failure_share: Option<FailureShare> = None, Or("off", Table);
-        /// Time between two looks at rates and at the ends of ejections; each node has its own moments. Shorter: faster,
-        /// noisier rates.
+        /// Time between sweeps, which evaluate success rates and end expired ejections. Load
+        /// balancers sweep at different moments.
         "interval" => interval_ns: Nanos = 10 * SECOND, INTERVAL;
-        /// Length of a first ejection. Longer: fewer requests for bad servers.
+        /// Duration of a server's first ejection.
         "base_time" => base_time_ns: Nanos = 30 * SECOND, POSITIVE_TIME;
-        /// Longest ejection.
+        /// Maximum duration of an ejection.
         "max_time" => max_time_ns: Nanos = base_time_ns.saturating_mul(10),
             Within("at least base_time", TIME), "10 base times";
-        /// Length of the k-th ejection: k times the first, twice the one before, or always the same. double: bad servers
-        /// are soon left alone.
+        /// How repeated ejections grow. `linear`: the k-th lasts k times `base_time`. `double`:
+        /// each lasts twice as long as the previous one. `none`: all last `base_time`.
         "growth" => growth: EjectionGrowth = EjectionGrowth::Linear, OneOf;
-        /// How much of the length is drawn: 0 nothing, 1 all of it. Higher: nodes try a server at different times.
+        /// Fraction of the ejection time that is randomized, so that load balancers readmit a
+        /// server at different times.
         "jitter" => jitter: f64 = 0.0, at_least(0.0).to(1.0), "0";
-        /// How a server comes back.
+        /// How an ejection ends. `sweep`: at the first sweep after it expires (Envoy, gRPC).
+        /// `trial`: when one trial request succeeds (Linkerd). `checks`: when health checks pass
+        /// (HAProxy, Traefik).
         "ends" => ends: EjectionEnd = EjectionEnd::Sweep, OneOf;
-        /// Share of the known servers that a node may eject at once. Higher: more bad servers are out, and one bad node
-        /// can empty itself.
+        /// Maximum fraction of its servers that a load balancer may have ejected at the same time.
         "max_ejected" => max_ejected: f64 = 0.1, at_least(0.0).to(1.0);
-        /// Whether an ejection may exceed that share. never: nobody is ejected in small fleets.
+        /// Whether ejections may exceed `max_ejected`. `never`: no, so small fleets eject nothing
+        /// (Envoy 1.28 and later). `but_one`: one server may always be ejected (earlier Envoy).
+        /// `once`: the last ejection may exceed it (gRPC).
         "cap" => cap: EjectionCap = EjectionCap::Never, OneOf;
         => Self::check;
     }
 
+    /// How the duration grows when a server is ejected repeatedly.
     #[derive(Copy, Eq)]
     pub enum EjectionGrowth {
+        /// The k-th ejection lasts k times as long as the first.
         "linear" => Linear;
+        /// Each ejection lasts twice as long as the previous one.
         "double" => Double;
+        /// All ejections last equally long.
         "none" => None;
     }
 
+    /// How an ejected server returns to service.
     #[derive(Copy, Eq)]
     pub enum EjectionEnd {
-        /// At the first look after its time: Envoy, gRPC.
+        /// At the first sweep after the ejection expires, as in Envoy and gRPC.
         "sweep" => Sweep;
-        /// After its time it gets one request, whose end decides: Linkerd.
+        /// After the ejection expires, the outcome of one trial request decides, as in Linkerd.
         "trial" => Trial;
-        /// By health checks, as a server that has failed them: HAProxy's mark-down, Traefik. Without checks: at the first look
-        /// after its time.
+        /// By passing health checks, as with HAProxy's `mark-down` and in Traefik. Without health
+        /// checks, this behaves like `Sweep`.
         "checks" => Checks;
     }
 
-    /// Envoy up to 1.27, gRPC and Envoy from 1.28 differ in small fleets only.
+    /// How strictly `max_ejected` is enforced. The variants differ only in small fleets.
     #[derive(Copy, Eq)]
     pub enum EjectionCap {
-        /// Envoy from 1.28.
+        /// The limit is never exceeded, as in Envoy 1.28 and later.
         "never" => Never;
-        /// One server may always be out: Envoy up to 1.27.
+        /// One server may always be ejected, as in Envoy up to 1.27.
         "but_one" => ButOne;
-        /// The last ejection may: gRPC.
+        /// The last ejection may exceed the limit, as in gRPC.
         "once" => Once;
     }
 
-    /// The defaults are Envoy's and gRPC's.
+    /// Ejection by absolute error rate. The defaults are those of Envoy and gRPC.
     #[derive(Copy)]
     pub struct FailureShare {
-        /// Share of its requests that a server fails at least. Lower: more ejections.
+        /// Error rate at or above which a server is ejected.
         "share" => share: f64 = 0.85, above(0.0).to(1.0);
-        /// Servers with enough answers needed for a look. More: no ejection in small fleets.
+        /// Minimum number of servers with at least `min_requests` responses for the rule to apply.
         "min_hosts" => min_hosts: u32 = 5, count(1..).of("servers");
-        /// Answers of a server in an interval needed for a rate. More: no ejection at low traffic.
+        /// Minimum number of responses in an interval for a server to be evaluated.
         "min_requests" => min_requests: u32 = 50, count(1..).of("responses");
     }
 
+    /// Ejection by success rate relative to the other servers.
     #[derive(Copy)]
     pub struct SuccessRate {
-        /// Far: below mean - factor x standard deviation. Higher: fewer ejections.
+        /// Eject a server whose success rate is more than this many standard deviations below the
+        /// mean.
         "factor" => factor: f64 = 1.9, above(0.0).to(1000.0);
-        /// Servers with enough answers needed for a comparison. More: no comparison in small fleets.
+        /// Minimum number of servers with at least `min_requests` responses for the rule to apply.
         "min_hosts" => min_hosts: u32 = 5, count(2..).of("servers");
-        /// Answers of a server in an interval needed for a rate. More: no comparison at low traffic.
+        /// Minimum number of responses in an interval for a server to be evaluated.
         "min_requests" => min_requests: u32 = 100, count(1..).of("responses");
     }
 
+    /// What a load balancer does with a request when no server is eligible.
     #[derive(Copy, Eq)]
     pub enum OnNoServer {
+        /// Fail the request.
         "reject" => Reject;
+        /// Send it to the least loaded of the servers that are closest to being eligible.
         "least_bad" => LeastBad;
+        /// Hold it until a server becomes eligible.
         "queue" => Queue {
-            /// Most requests that wait at one node. More: fewer rejections, longer waits.
+            /// Maximum number of requests that wait at one load balancer.
             "limit" => limit: u32 = 100, count(1..).of("requests");
-            /// Of the room that a report shows, a node gives to waiting requests its share alone, one part in as many as
-            /// there are nodes; each response lets one more go. false: all nodes fill the first server that comes back,
-            /// and it refuses most of them.
+            /// Whether a load balancer releases only its own share of the free capacity in a load
+            /// report, plus one request per response. Without pacing, all load balancers flood the
+            /// first server that recovers.
             "paced" => paced: bool = true, Flag;
-            /// A request that has waited so long is rejected. Longer: fewer rejections, longer waits.
+            /// Time in the queue after which a request is rejected.
             "timeout" => timeout_ns: Nanos = SECOND, POSITIVE_TIME;
-            /// Requests wait for a place at servers that are full, and are rejected at once if no server is in use. true:
-            /// as HAProxy.
+            /// Whether requests wait only for full servers, as in HAProxy. They are then rejected
+            /// immediately if no server is up.
             "only_full" => is_only_for_full: bool = false, Flag;
         };
     }
 }
 
 impl HealthConfig {
-    /// With so many requests, also those that wait, a load balancer rejects further ones. As in Envoy, requests that wait for a
-    /// connection do not count for `max_requests`.
+    /// Returns the number of requests, including those waiting for a connection, at which a load
+    /// balancer rejects further ones. `None` means unlimited.
+    ///
+    /// As in Envoy, requests that wait for a connection do not count toward `max_requests`.
     #[inline]
     pub fn most_under_way(&self) -> Option<usize> {
-        let most = match self.max_connections {
-            Some(most) if self.max_requests.is_none_or(|requests| most <= requests) => {
-                most.saturating_add(self.max_pending.unwrap_or(u32::MAX))
+        let limit = match self.max_connections {
+            Some(limit) if self.max_requests.is_none_or(|requests| limit <= requests) => {
+                limit.saturating_add(self.max_pending.unwrap_or(u32::MAX))
             }
             _ => self.max_requests?,
         };
-        Some(most as usize)
+        Some(limit as usize)
     }
 
-    /// Whether so many requests take all connections.
+    /// Returns whether this many requests in flight occupy all connections.
     #[inline]
     pub fn has_no_connection(&self, requests: usize) -> bool {
         self.max_connections
-            .is_some_and(|most| requests >= most as usize)
+            .is_some_and(|limit| requests >= limit as usize)
     }
 
     fn check(&self, checker: &mut Checker) {
         let message =
             "no request waits for a connection; help: add max_connections, or leave it out";
-        let fine = self.max_pending.is_none() || self.max_connections.is_some();
-        checker.check(fine, "max_pending", &["max_connections"], message);
+        let is_valid = self.max_pending.is_none() || self.max_connections.is_some();
+        checker.check(is_valid, "max_pending", &["max_connections"], message);
     }
 }
 
 impl SlowStart {
-    /// Part of the weight of a server that became available so long ago, within the window.
-    pub fn share(&self, passed_ns: Nanos) -> f64 {
-        let passed = match self.steps {
-            None => passed_ns as f64 / self.window_ns as f64,
+    /// Returns the fraction of its weight that a server has `elapsed_ns` after it became available.
+    /// `elapsed_ns` must be within the window.
+    pub fn share(&self, elapsed_ns: Nanos) -> f64 {
+        let progress = match self.steps {
+            None => elapsed_ns as f64 / self.window_ns as f64,
             Some(steps) => {
-                let over = u128::from(passed_ns) * u128::from(steps) / u128::from(self.window_ns);
-                (over + 1) as f64 / f64::from(steps)
+                let completed_steps = u128::from(elapsed_ns) * u128::from(steps) / u128::from(self.window_ns);
+                (completed_steps + 1) as f64 / f64::from(steps)
             }
         };
-        libm::pow(passed, 1.0 / self.aggression).max(self.floor)
+        libm::pow(progress, 1.0 / self.aggression).max(self.floor)
     }
 }
 
+/// Visits the `[view]` table, whose only key is `oracle`.
 fn view(oracle: &mut bool, keys: &mut Keys<'_, '_, '_>) {
     keys.table("view", &mut |keys| {
         rows! { keys;
-            /// Every node sees the truth on every quantum boundary: the control of all experiments. true: no view is ever
-            /// older than a quantum.
+            /// Give every load balancer the true server state at each quantum boundary. Use it as
+            /// the control in experiments on stale data.
             "oracle" => oracle = false, Flag;
         }
     });
 }
 
 impl HealthChecks {
-    /// How long a failed server is used at most [ns]; `None`: until its connection breaks.
+    /// Returns the longest time that checks take to detect a failed server. Returns `None` if only
+    /// a broken connection reveals the failure.
     pub fn noticed_within_ns(&self) -> Option<Nanos> {
         let timeouts = match self.next {
             NextCheck::Reconnect(_) => return None,
@@ -301,23 +348,28 @@ impl HealthChecks {
         Some(self.interval_ns * Nanos::from(self.fall) + self.timeout_ns * Nanos::from(timeouts))
     }
 
+    /// Returns whether checks queue at the server like requests.
     pub fn are_requests(&self) -> bool {
         self.kind != CheckKind::Connection
     }
 
-    /// Whether the kernel of a server answers them: a new connection of gRPC or Linkerd waits for the process too.
+    /// Returns whether the server's kernel alone can pass a check. This is false for gRPC and
+    /// Linkerd, whose new connections also wait for the process.
     pub fn only_connect(&self) -> bool {
         !self.are_requests() && !matches!(self.next, NextCheck::Reconnect(_))
     }
 
-    /// From the end of a check to the next one [ns]. `passed`: checks in a row, or minus those that failed.
-    pub fn wait_ns(&self, is_out: bool, passed: i32) -> Nanos {
-        let own_ns = match (is_out, passed) {
+    /// Returns the time from the end of one check to the next.
+    ///
+    /// `streak` counts consecutive passed checks if positive and consecutive failed checks if
+    /// negative.
+    pub fn wait_ns(&self, is_down: bool, streak: i32) -> Nanos {
+        let override_ns = match (is_down, streak) {
             (false, 0..) => None,
             (true, ..=0) => self.down_interval_ns,
             _ => self.fast_interval_ns,
         };
-        own_ns.unwrap_or(self.interval_ns)
+        override_ns.unwrap_or(self.interval_ns)
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -331,8 +383,8 @@ impl HealthChecks {
 }
 
 impl OutlierEjection {
-    /// Of the ejection after `times` others [ns].
-    pub fn length_ns(&self, times: u32, stream: &mut Stream) -> Nanos {
+    /// Draws the duration of an ejection of a server that has had `prior_ejections` before.
+    pub fn length_ns(&self, prior_ejections: u32, stream: &mut Stream) -> Nanos {
         let Self {
             base_time_ns,
             max_time_ns: max_ns,
@@ -340,7 +392,7 @@ impl OutlierEjection {
             ..
         } = *self;
         let (factor, growth) = match self.growth {
-            EjectionGrowth::Linear => (u64::from(times) + 1, 1.0),
+            EjectionGrowth::Linear => (u64::from(prior_ejections) + 1, 1.0),
             EjectionGrowth::Double => (1, 2.0),
             EjectionGrowth::None => (1, 1.0),
         };
@@ -351,7 +403,7 @@ impl OutlierEjection {
             growth,
             jitter,
         }
-        .wait_ns(times, stream)
+        .wait_ns(prior_ejections, stream)
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -395,7 +447,7 @@ mod tests {
                 15,
                 0.5,
             ),
-            // Not the root of the floor.
+            // The floor applies after the exponent.
             (
                 SlowStart {
                     aggression: 2.0,

@@ -1,31 +1,35 @@
-//! `[heartbeat]`: heartbeats from servers to load balancers, and what their absence means.
+//! The `[heartbeat]` table: load reports from servers to load balancers, and failure detection when
+//! they stop.
 //!
-//! `heartbeat = "off"`: nobody fails by silence, and load balancers know only the load that they send. A name service tells
-//! them of servers that come and go (`discovery.delay`).
+//! With `heartbeat = "off"`, silence never marks a server as failed, and a load balancer knows only
+//! the load that it sends itself. It learns of added and removed servers from service discovery
+//! (`discovery.delay`).
 
 use super::workload::no_keys;
 use crate::base::time::{MILLISECOND, Nanos, SECOND};
 use crate::document::prelude::*;
 
 settings! {
+    /// How often servers send heartbeats and which load balancers receive them.
     pub struct HeartbeatConfig {
-        /// See [`Heartbeats`].
+        /// False if the file says `heartbeat = "off"`.
         is_on: bool = true, no_keys;
-        /// Mean time between two heartbeats of a server. Shorter: fresher views, more messages.
+        /// Mean time between heartbeats from one server. A shorter interval gives fresher views and
+        /// more messages.
         "interval" => interval_ns: Nanos = 100 * MILLISECOND, INTERVAL;
-        /// Silence after which a node takes a server for failed. Shorter: faster detection, more false alarms.
+        /// Time without a heartbeat after which a load balancer marks a server as failed.
         "failure_timeout" => failure_timeout_ns: Nanos = interval_ns.saturating_mul(3).saturating_add(interval_ns / 2),
             Within("above interval x (1 + jitter)", TIME), "3.5 intervals";
-        /// Each gap is interval x U(1 - jitter, 1 + jitter). Higher: heartbeats spread out.
+        /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).
         "jitter" => jitter: f64 = 0.0, at_least(0.0).below(1.0), "0";
-        /// All servers in step from time 0. true: an artefact worth seeing.
+        /// Whether all servers send their heartbeats in phase, starting at time 0.
         "synchronised" => synchronised: bool = false, Flag;
-        /// Chance that one heartbeat to one node is lost. Higher: older views, false alarms.
+        /// Probability that a heartbeat to one load balancer is lost.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
-        /// Which nodes hear a heartbeat. Fewer: fewer messages, older views.
+        /// Which load balancers receive each heartbeat.
         "fanout" => fanout: Fanout = Fanout::All, OneOf;
-        /// How fast an idle server's reported latency falls, also in responses to probes. never: a server once slow is
-        /// never tried again.
+        /// Time constant with which an idle server's reported latency decays, also in probe
+        /// responses. With `never`, a server that was once slow may never be tried again.
         "latency_decay" => latency_decay_ns: Option<Nanos> = Some(10 * SECOND), Or("never", POSITIVE_TIME);
         => Self::check;
     }
@@ -33,15 +37,17 @@ settings! {
     /// Which load balancers receive a heartbeat.
     #[derive(Copy, Eq)]
     pub enum Fanout {
+        /// Every load balancer.
         "all" => All;
-        /// This many nodes, drawn anew for each heartbeat. More: fresher views, more messages.
+        /// Send each heartbeat to this many load balancers, chosen at random each time.
         "random" => Random(nodes: u32 = 1, Within("1 to nodes.count", count(..).of("nodes")), "required: none");
-        /// The same nodes every time; others never hear of the server. More: more nodes know the server.
+        /// Always send heartbeats to the same load balancers, this many per server. The others
+        /// receive none from that server.
         "home" => Home(nodes: u32 = 1, Within("1 to nodes.count", count(..).of("nodes")), "required: none");
     }
 }
 
-/// The word `off`, or a table.
+/// The value type of the `heartbeat` key: the word `"off"` or a table.
 pub struct Heartbeats;
 
 impl Kind<HeartbeatConfig> for Heartbeats {
@@ -75,7 +81,8 @@ impl Kind<HeartbeatConfig> for Heartbeats {
 }
 
 impl HeartbeatConfig {
-    /// The moments at which servers tell their load to a policy that asks for it every `poll_ns` if there are no heartbeats.
+    /// Returns the effective heartbeat settings for a policy that polls servers every `poll_ns`. If
+    /// heartbeats are off, polls are modeled as synchronized heartbeats at that interval.
     pub(super) fn or_polls(&self, poll_ns: Option<Nanos>) -> Self {
         let polls = |interval_ns| Self {
             interval_ns,
@@ -96,8 +103,8 @@ impl HeartbeatConfig {
             format_duration(longest_ns as Nanos),
             format_duration(self.interval_ns.saturating_mul(7) / 2)
         );
-        let is_long = self.failure_timeout_ns as f64 > longest_ns;
-        checker.check(is_long, "failure_timeout", &["interval", "jitter"], message);
+        let is_long_enough = self.failure_timeout_ns as f64 > longest_ns;
+        checker.check(is_long_enough, "failure_timeout", &["interval", "jitter"], message);
         let (key, receivers) = match self.fanout {
             Fanout::All => return,
             Fanout::Random(receivers) => ("fanout.random", receivers),

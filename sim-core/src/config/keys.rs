@@ -1,37 +1,40 @@
-//! Every key of a scenario, as `lbsim list keys` prints it.
+//! The reference of all scenario keys that `lbsim list keys` prints.
 
 use std::sync::LazyLock;
 
 use super::Scenario;
-use crate::document::error::ConfigError;
+use crate::document::error::{ConfigError, ErrorKind};
 use crate::document::prelude::*;
-use crate::document::reader::UNKNOWN_KEY;
 use crate::document::settings::KeyDescription;
 use crate::document::tables::built_in;
 
 pub use crate::document::settings::Key;
 
-/// Beginnings of paths, in the order of the list. A key that is not named stays behind the one that is declared before it.
-const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes servers workload.arrivals requests workload.keys \
-     workload.timeout workload.proxy_timeout workload.cancel_on_timeout workload.retries.max workload.retries.budget workload.retries.on \
-     workload.retries.avoid workload priorities zones subset policy heartbeat discovery gossip membership faults";
+/// Path prefixes in listing order. A key that matches none stays after the key declared before it.
+const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes \
+    servers workload.arrivals requests workload.keys workload.timeout workload.proxy_timeout \
+    workload.cancel_on_timeout workload.retries.max workload.retries.budget workload.retries.on \
+    workload.retries.avoid workload priorities zones subset policy heartbeat discovery gossip \
+    membership faults";
 
+/// Keys that are read by hand-written code and therefore documented in `keys.toml`.
 static UNDECLARED: LazyLock<Vec<KeyDescription>> =
     LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
 
+/// Every scenario key, in listing order.
 pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-    let (mut keys, mut place) = (Vec::new(), None);
+    let (mut keys, mut rank) = (Vec::new(), None);
     Scenario::default().keys(&mut Keys::List(&mut keys, ""));
-    let placed = keys.into_iter().map(|key| {
-        place = ORDER
+    let ranked = keys.into_iter().map(|key| {
+        rank = ORDER
             .split_whitespace()
-            .position(|start| covers(start, key.path))
-            .or(place);
-        (place, key)
+            .position(|prefix| covers(prefix, key.path))
+            .or(rank);
+        (rank, key)
     });
-    let mut placed: Vec<_> = placed.collect();
-    placed.sort_by_key(|(place, _)| *place);
-    let mut keys: Vec<Key> = placed.into_iter().map(|(_, key)| key).collect();
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    let mut keys: Vec<Key> = ranked.into_iter().map(|(_, key)| key).collect();
     for description in UNDECLARED.iter() {
         let is_next = |key: &Key| description.before.as_deref() == Some(key.path);
         let position = keys.iter().position(is_next).unwrap_or(keys.len());
@@ -40,12 +43,13 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     keys
 });
 
-/// In TOML, a key below the header of a section belongs to that section. Says so of keys of the whole file.
+/// Improves the errors for top-level keys that were written below a section header, where TOML
+/// assigns them to that section.
 pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
     let mut misplaced = Vec::new();
     for error in errors
         .iter_mut()
-        .filter(|error| error.problem == UNKNOWN_KEY)
+        .filter(|error| error.kind == ErrorKind::UnknownKey)
     {
         let Some((_, key)) = error.key.rsplit_once('.') else {
             continue;
@@ -58,7 +62,7 @@ pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
             ));
         }
     }
-    // It is not missing.
+    // A misplaced key is not also reported as missing.
     errors.retain(|error| !misplaced.contains(&error.key));
 }
 
@@ -72,18 +76,18 @@ mod tests {
         assert_eq!(paths.len(), KEYS.len());
     }
 
-    /// So a new key of a load balancer needs no place in [`ORDER`].
+    /// Ensures that a new load balancer key needs no entry in [`ORDER`].
     #[test]
-    fn keys_that_the_order_does_not_name_stay_with_their_table() {
-        let firsts = KEYS.iter().filter_map(|key| key.path.split('.').next());
-        let firsts = crate::base::text::unique(firsts);
-        let of_health = keys_of::<crate::config::HealthConfig>();
+    fn keys_missing_from_order_stay_with_their_table() {
+        let top_level = KEYS.iter().filter_map(|key| key.path.split('.').next());
+        let top_level = crate::base::text::unique(top_level);
+        let health_keys = keys_of::<crate::config::HealthConfig>();
         assert!(
-            firsts
-                .windows(of_health.len())
-                .any(|keys| keys == of_health),
-            "{firsts:?}"
+            top_level
+                .windows(health_keys.len())
+                .any(|keys| keys == health_keys),
+            "{top_level:?}"
         );
-        assert_eq!(firsts[0], "name");
+        assert_eq!(top_level[0], "name");
     }
 }

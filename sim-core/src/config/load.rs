@@ -1,4 +1,4 @@
-//! Capacity and load of a fleet [requests/s].
+//! Analytical estimates of a fleet's capacity, load and latency. They need no simulation.
 
 use super::setup::work;
 use super::{Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, calls};
@@ -8,21 +8,19 @@ use crate::base::time::{Nanos, seconds};
 use crate::document::settings::{Keys, Settings};
 use crate::model::distribution::DelayDistribution;
 
-/// Requests of [`Scenario::unqueued`]: they give the p99 to 0.5 %.
-const UNQUEUED: u64 = 1 << 17;
+/// Number of samples that [`Scenario::unqueued_latencies`] draws. It gives the p99 to within 0.5%.
+const UNQUEUED_SAMPLES: u64 = 1 << 17;
 
 impl Scenario {
-    /// Slots x speed / mean service time, of the configured servers that get requests while all are healthy.
+    /// Estimates the requests per second that the initial servers at the highest priority can
+    /// serve: capacity x speed / mean service time, limited by their dependencies.
     pub fn capacity_per_s(&self) -> f64 {
-        let first = self.servers.iter().map(|group| group.priority).min();
-        let first = self
-            .servers
-            .iter()
-            .filter(|group| Some(group.priority) == first);
-        calls::capacity_per_s(first.map(|group| (group, self.served_per_s(group))))
+        let top_priority = self.servers.iter().map(|group| group.priority).min();
+        let primary = self.servers.iter().filter(|group| Some(group.priority) == top_priority);
+        calls::capacity_per_s(primary.map(|group| (group, self.served_per_s(group))))
     }
 
-    /// What a group can serve a second.
+    /// Estimates the requests per second that all servers in `group` can serve.
     fn served_per_s(&self, group: &ServerGroup) -> f64 {
         let servers = f64::from(group.count);
         match &group.conduct.tokens {
@@ -31,7 +29,7 @@ impl Scenario {
         }
     }
 
-    /// So many times the requests of all clients together.
+    /// Multiplies all arrival rates and numbers of closed-loop clients by `factor`.
     pub fn scale_load(&mut self, factor: f64) {
         match &mut self.workload.arrivals {
             Arrivals::Poisson { rate: mean }
@@ -52,27 +50,30 @@ impl Scenario {
             }
             Arrivals::Trace(trace) => {
                 trace.scale_rate *= factor;
-                // Otherwise it would end before the run.
+                // A trace that is replayed faster would otherwise end before the run does.
                 trace.repeat |= factor > 1.0;
             }
             Arrivals::Nothing => {}
         }
-        let of_kinds = self
+        let kind_clients = self
             .requests
             .iter_mut()
             .flat_map(|kind| &mut kind.closed_loop);
-        for closed_loop in of_kinds.chain(&mut self.workload.closed_loop) {
+        for closed_loop in kind_clients.chain(&mut self.workload.closed_loop) {
             closed_loop.clients = (f64::from(closed_loop.clients) * factor).round() as u32;
         }
         self.expect_calls();
     }
 
-    /// `workload.arrivals` as a file has it, with so many times the requests from `at_ns` on for `for_ns`. Only those of a
-    /// Poisson process can change in the run; others change as a whole. A trace may end too early: a Poisson process with its
-    /// mean rate takes its place, unless it has prompts; then it begins anew. A burst is left out.
+    /// Returns the TOML value of `workload.arrivals` with the load multiplied by `factor` for
+    /// `for_ns`, starting at `at_ns`.
+    ///
+    /// Only a Poisson process can change during a run. Any other load is scaled for the whole run.
+    /// A configured burst is dropped. A trace could end too early, so it repeats if it has prompts,
+    /// and is otherwise replaced by a Poisson process with its stated rate.
     pub fn busier(&self, factor: f64, at_ns: Nanos, for_ns: Nanos) -> String {
-        let mut busier = self.clone();
-        let workload = &mut busier.workload;
+        let mut scenario = self.clone();
+        let workload = &mut scenario.workload;
         let rate = match &mut workload.arrivals {
             Arrivals::Trace(trace) if trace.states_tokens() => {
                 trace.repeat = true;
@@ -95,14 +96,14 @@ impl Scenario {
                     for_ns,
                 };
             }
-            _ => busier.scale_load(factor),
+            _ => scenario.scale_load(factor),
         }
-        let written = Keys::written(|keys| busier.workload.keys(keys));
+        let written = Keys::written(|keys| scenario.workload.keys(keys));
         let arrivals = written.into_iter().find(|(key, _)| key == "arrivals");
-        arrivals.expect("the workload has them").1.to_string()
+        arrivals.expect("a workload always writes its arrivals").1.to_string()
     }
 
-    /// Mean service time of all configured servers, if their slots are equally busy.
+    /// Estimates the mean service time over all initial servers, assuming equal utilization.
     pub fn service_ns_mean(&self) -> f64 {
         if let Some(tokens) = self.servers.first().and_then(|group| group.conduct.tokens) {
             return self.answer_ns(&tokens);
@@ -116,15 +117,15 @@ impl Scenario {
             * 1e9
     }
 
-    /// Of all configured servers.
+    /// Returns the total number of requests that the initial servers can serve concurrently.
     pub fn slots(&self) -> u64 {
         self.servers
             .iter()
-            .map(|g| u64::from(g.count) * u64::from(g.capacity))
+            .map(|group| u64::from(group.count) * u64::from(group.capacity))
             .sum()
     }
 
-    /// How many load balancers get each heartbeat.
+    /// Returns the number of load balancers that receive each heartbeat.
     pub const fn heartbeat_receivers(&self) -> u32 {
         match self.heartbeat.fanout {
             Fanout::All => self.nodes.count,
@@ -132,13 +133,13 @@ impl Scenario {
         }
     }
 
-    /// Whether load balancers send each other messages.
+    /// Returns whether load balancers send each other messages.
     pub const fn nodes_talk(&self) -> bool {
         self.gossip.is_some() || self.membership.is_some()
     }
 
-    /// Latencies of requests that never wait at servers of this group: service and network. `None` if a trace has the
-    /// service times.
+    /// Samples the latency of requests to `group` that never queue: service time plus network
+    /// delay. Returns `None` if a trace provides the service times.
     pub fn unqueued(&self, group: &ServerGroup) -> Option<LatencyTable> {
         if self.workload.states_service() {
             return None;
@@ -148,7 +149,7 @@ impl Scenario {
             server_node,
             ..
         } = &self.network;
-        let (usual, there, back) = (
+        let (default_service, outbound, inbound) = (
             group.service.sampler(),
             node_server.sampler(),
             server_node.sampler(),
@@ -156,41 +157,44 @@ impl Scenario {
         let kinds = work::kinds(self);
         let mut network = stream(0, 0, Purpose::NetworkOut, 0);
         let mut latencies = LatencyTable::default();
-        for number in 0..UNQUEUED {
-            // Multiples of the golden ratio: evenly spread, so that few are enough.
+        for number in 0..UNQUEUED_SAMPLES {
+            // Multiples of the golden ratio are evenly spread, so fewer samples are needed.
             let demand = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
             let service = kinds[work::drawn(&kinds, demand)]
                 .service
                 .as_ref()
-                .unwrap_or(&usual);
+                .unwrap_or(&default_service);
             let service_ns = (service.sample_ns(demand) / group.speed) as Nanos;
-            let network_ns = there.sample_ns(&mut network) + back.sample_ns(&mut network);
+            let network_ns = outbound.sample_ns(&mut network) + inbound.sample_ns(&mut network);
             latencies.record(network_ns.saturating_add(service_ns));
         }
         Some(latencies)
     }
 
-    /// How long it takes until nothing that was sent before is on its way [ns].
+    /// Returns the time after which messages that were already sent can be assumed to have arrived.
     pub(super) fn arrived_after_ns(&self) -> f64 {
         3.0 * self.network.round_trip_ns()
     }
 
-    /// How long it takes until every load balancer knows what a server announces, and nothing that was sent before is on
-    /// its way; unless three heartbeats in a row are lost. `None`: nobody tells them.
+    /// Returns the time after a server's announcement at which every load balancer knows of it and
+    /// earlier requests have arrived. This assumes that fewer than three heartbeats in a row are
+    /// lost.
+    ///
+    /// Returns `None` if load balancers are never notified.
     pub(super) fn known_after_ns(&self) -> Option<Nanos> {
         let Self {
             heartbeat, health, ..
         } = self;
-        let told_ns = if heartbeat.is_on {
+        let notice_ns = if heartbeat.is_on {
             3.0 * heartbeat.interval_ns as f64 * (1.0 + heartbeat.jitter)
         } else {
             health.discovery.delay_ns? as f64
         };
-        Some((told_ns + self.arrived_after_ns()) as Nanos)
+        Some((notice_ns + self.arrived_after_ns()) as Nanos)
     }
 
-    /// How old a heartbeat is when the next one comes, if they take so long [ns]. `None` if no load balancer takes the server
-    /// for failed meanwhile.
+    /// Checks whether heartbeats with the given `delay` would make healthy servers look failed. If
+    /// so, returns the age that a heartbeat reaches before the next one arrives.
     pub fn too_old_ns(&self, delay: &DelayDistribution) -> Option<Nanos> {
         let HeartbeatConfig {
             interval_ns,
@@ -205,17 +209,17 @@ impl Scenario {
         fails.then_some(oldest_ns as Nanos)
     }
 
-    /// What clients in a closed loop send if no request has to wait.
+    /// Estimates the request rate of the closed-loop clients when nothing queues.
     fn closed_loop_per_s(&self) -> f64 {
         let Some(closed_loop) = &self.workload.closed_loop else {
             return 0.0;
         };
         let service_ns = self.service_ns_mean();
-        let turn_ns = closed_loop.think.mean_ns() + self.network.round_trip_ns() + service_ns;
-        f64::from(closed_loop.clients) / turn_ns * 1e9
+        let cycle_ns = closed_loop.think.mean_ns() + self.network.round_trip_ns() + service_ns;
+        f64::from(closed_loop.clients) / cycle_ns * 1e9
     }
 
-    /// The heartbeats that all nodes together receive per second.
+    /// Returns the number of heartbeats that all load balancers together receive per second.
     pub fn heartbeats_received_per_s(&self) -> f64 {
         if !self.heartbeat.is_on {
             return 0.0;
@@ -224,31 +228,32 @@ impl Scenario {
         per_round / seconds(self.heartbeat.interval_ns)
     }
 
-    /// Expected arrivals over the run; NaN for a trace without a stated rate.
+    /// Estimates the mean arrival rate over the run. Returns NaN for a trace without a stated rate.
     pub fn arrivals_per_s(&self) -> f64 {
         let closed = self.closed_loop_per_s().min(self.capacity_per_s());
         self.workload.arrivals.mean_rate(self.duration_ns) + closed
     }
 
-    /// Most requests that wait at all servers.
+    /// Returns the maximum number of requests that can wait at all servers together.
     pub fn room(&self) -> f64 {
         let room = |group: &ServerGroup| {
-            group.backlog.map_or(f64::INFINITY, |most| {
-                f64::from(group.count) * f64::from(most)
+            group.backlog.map_or(f64::INFINITY, |backlog| {
+                f64::from(group.count) * f64::from(backlog)
             })
         };
         self.servers.iter().map(room).sum()
     }
 
-    /// How long a run lasts if so many requests per second come to this part of the servers [s]: after the window, until what
-    /// has piled up is served.
-    pub fn lasts_s(&self, rate: f64, part: f64) -> f64 {
-        let (duration_s, capacity) = (seconds(self.duration_ns), part * self.capacity_per_s());
-        let piled_up = ((rate - capacity).max(0.0) * duration_s).min(part * self.room());
+    /// Estimates the simulated length of a run in which `rate` requests per second go to the given
+    /// `fraction` of the servers. It includes the time to drain the backlog.
+    pub fn lasts_s(&self, rate: f64, fraction: f64) -> f64 {
+        let (duration_s, capacity) = (seconds(self.duration_ns), fraction * self.capacity_per_s());
+        let piled_up = ((rate - capacity).max(0.0) * duration_s).min(fraction * self.room());
         duration_s + (piled_up / capacity).min(seconds(self.drain_ns))
     }
 
-    /// Load as `lbsim check` shows it, also above the capacity; `None` for a trace without a stated rate.
+    /// Returns the offered load as `lbsim check` shows it, which can exceed the capacity. Returns
+    /// `None` for a trace without a stated rate.
     pub fn offered_per_s(&self) -> Option<f64> {
         let open = match &self.workload.arrivals {
             Arrivals::Diurnal { mean, .. } => *mean,
@@ -258,7 +263,8 @@ impl Scenario {
         Some(open + self.closed_loop_per_s())
     }
 
-    /// The highest load in the run, and when, in words; `None` where none is known to differ from the mean.
+    /// Returns the peak request rate and a description of when it occurs. Returns `None` if no peak
+    /// above the mean is known.
     pub fn peak_per_s(&self) -> Option<(f64, String)> {
         let (open, when) = self.workload.arrivals.peak(self.duration_ns)?;
         Some((open + self.closed_loop_per_s(), when))
@@ -266,7 +272,8 @@ impl Scenario {
 }
 
 impl NetworkConfig {
-    /// Mean delay of a request and its response, between zones if that takes longer [ns].
+    /// Returns the mean network delay of a request plus its response. The delay between zones is
+    /// used if it is longer.
     pub fn round_trip_ns(&self) -> f64 {
         let crossing_ns = self
             .between_zones
@@ -277,7 +284,8 @@ impl NetworkConfig {
     }
 }
 
-/// The smallest one-way delay: the longest tick that lets servers and load balancers run independently.
+/// Returns the smallest one-way delay, which is the longest tick in which servers and load
+/// balancers cannot affect each other.
 pub(super) fn lookahead_ns(network: &NetworkConfig, nodes_talk: bool) -> Nanos {
     let NetworkConfig {
         node_server,
@@ -302,7 +310,7 @@ mod tests {
     use super::*;
     use crate::model::distribution::ServiceDistribution;
 
-    /// 20 clients that think for 100 ms send some 180 requests a second besides.
+    /// 20 clients that think for 100 ms add about 180 requests per second.
     #[test]
     fn clients_in_a_closed_loop_add_to_a_trace() {
         let offered = |rate| {
@@ -315,9 +323,9 @@ mod tests {
         assert_eq!(offered(""), None);
     }
 
-    /// Real systems have rules of their own, and the same clients.
+    /// A real proxy has its own settings but shares the scenario's clients.
     #[test]
-    fn more_load_reaches_every_policy() {
+    fn scaled_load_applies_to_every_policy() {
         let clients = "{ clients = 20, think.constant.mean = '100ms' }";
         let mut scenario = crate::tests::fleet(&format!(
             "policy = ['random', 'haproxy']\nworkload.arrivals = {{ closed_loop = {clients} }}"
@@ -326,7 +334,7 @@ mod tests {
         for policy in 0..2 {
             let closed_loop = &scenario.under(policy).workload.closed_loop;
             assert_eq!(
-                closed_loop.as_ref().map(|it| it.clients),
+                closed_loop.as_ref().map(|closed_loop| closed_loop.clients),
                 Some(24),
                 "{policy}"
             );
@@ -342,13 +350,13 @@ mod tests {
             ..ServerGroup::default()
         };
         let latencies = Scenario::default().unqueued(&group).expect("no trace");
-        // Two delays of 0.5 ms, and a service time of 5 ms on the mean.
+        // Two network delays of 0.5 ms, and a mean service time of 5 ms.
         for q in [0.5, 0.99] {
             let expected_ms = 1.0 - 5.0 * libm::log(1.0 - q);
-            let found_ms = latencies.quantile_ns(q).expect("some") as f64 / 1e6;
+            let actual_ms = latencies.quantile_ns(q).expect("some") as f64 / 1e6;
             assert!(
-                (found_ms / expected_ms - 1.0).abs() < 0.01,
-                "{q}: {found_ms}"
+                (actual_ms / expected_ms - 1.0).abs() < 0.01,
+                "{q}: {actual_ms}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! `[membership]`: how load balancers find each other and detect failed ones.
+//! The `[membership]` table: how load balancers discover each other and detect failed peers.
 
 use std::ops::Range;
 
@@ -6,41 +6,46 @@ use crate::base::time::{Nanos, SECOND};
 use crate::document::prelude::*;
 
 settings! {
-    /// SWIM; what it does not say is in [`super::membership_rules`].
+    /// Settings of the SWIM membership protocol. [`super::membership_rules`] has the fixed
+    /// parameters.
     pub struct MembershipConfig {
-        /// A node asks one member whether it lives in each of these; without [membership] every node knows all nodes
-        /// for ever. Shorter: crashes are detected sooner, more messages.
+        /// Time between the liveness probes that a load balancer sends, each to one member. Without
+        /// a `[membership]` table, every load balancer always knows all others.
         "probe_interval" => probe_interval_ns: Nanos = SECOND, INTERVAL;
-        /// Which member a node asks next: each once a round, or a random one. random: some members wait long for their
-        /// turn.
+        /// Order in which members are probed. `ring`: each once per round. `random`: independent
+        /// draws, so some members go unprobed for a long time.
         "probe_order" => probe_order: ProbeOrder = ProbeOrder::Ring, OneOf;
-        /// A node that fails in its own probes slows them down. false: an overloaded node accuses healthy ones.
+        /// Whether a load balancer slows its probing when its own probes fail (Lifeguard). Without
+        /// it, an overloaded load balancer suspects healthy peers.
         "lifeguard" => lifeguard: bool = true, Flag;
-        /// Chance that a packet about members is lost. A message of several packets needs all of them. Higher: false
-        /// suspicions, and news spreads more slowly.
+        /// Probability that a membership packet is lost. A message is lost if any of its packets
+        /// is.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
-        /// The nodes asked by one that starts. Fewer: a cluster without them forms in pieces.
-        "seeds" => seeds: Range<u32> = 0..ALL_SEEDS,
+        /// Load balancers that a starting one contacts to join. If all of them are down, the
+        /// cluster can form in separate parts.
+        "seeds" => seeds: Range<u32> = 0..DEFAULT_SEEDS_END,
             Special("ids", "ids of nodes, 0..3 (3 excluded)", read_ids, |ids| Written::text(&format!("{ids:?}"))),
             "0..3";
         => Self::check;
     }
 
+    /// The order in which a load balancer probes the other members.
     #[derive(Copy, Eq)]
     pub enum ProbeOrder {
-        /// Shuffled after each round.
+        /// Each member once per round. The order is shuffled after each round.
         "ring" => Ring;
+        /// A random member each time.
         "random" => Random;
     }
 }
 
-/// Placeholder for the end of the seeds until [`MembershipConfig::among`] replaces it.
-const ALL_SEEDS: u32 = u32::MAX;
+/// Marks the default end of `seeds` until [`MembershipConfig::with_default_seeds`] replaces it.
+const DEFAULT_SEEDS_END: u32 = u32::MAX;
 
 impl MembershipConfig {
-    /// Unless a file names seeds, the first three of `nodes` load balancers are.
+    /// Sets the seeds to the first three of `nodes` load balancers, unless the file names them.
     pub(crate) fn among(mut self, nodes: u32) -> Self {
-        if self.seeds.end == ALL_SEEDS {
+        if self.seeds.end == DEFAULT_SEEDS_END {
             self.seeds.end = nodes.min(3);
         }
         self
@@ -56,7 +61,7 @@ impl MembershipConfig {
     }
 }
 
-/// Nodes by id: `"0..3"` (3 excluded).
+/// Reads a half-open range of load balancer IDs such as `"0..3"`.
 fn read_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Range<u32>> {
     let ids = if let Value::Text(text) = &item.node.value {
         parse_ids(text)

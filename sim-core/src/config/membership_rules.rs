@@ -1,39 +1,43 @@
-//! How often members probe and tell each other: the defaults of memberlist in a LAN, and Serf's for reconnecting. Times
-//! are in quanta.
+//! Timing parameters of the membership protocol.
+//!
+//! The values are memberlist's LAN defaults, and Serf's for reconnecting. Times are in quanta.
 
 use super::MembershipConfig;
 use crate::base::time_grid::Ticks;
 
-/// How many others are asked to probe a member that does not respond.
+/// Number of peers asked to probe a member that did not respond to a direct probe.
 pub const HELPERS: usize = 3;
-/// Members told in a round of gossip.
+/// Number of members contacted per round of membership gossip.
 pub const GOSSIP_NODES: usize = 3;
-/// Most claims on one message, unless it has the whole list.
+/// Maximum number of membership updates in one message, except for a full sync.
 pub const CLAIMS_MAX: usize = 40;
-/// Shortest suspicion [probe intervals x max(1, log10 members)].
+/// The minimum suspicion timeout is this many probe intervals times `max(1, log10(members))`.
 const SUSPICION_MULT: u32 = 4;
-/// Longest suspicion, in shortest ones.
+/// Ratio of the maximum suspicion timeout to the minimum.
 const SUSPICION_MAX_MULT: u32 = 6;
-/// A claim is sent this many times ceil(log10(members + 1)).
+/// An update is sent this many times `ceil(log10(members + 1))`.
 const RETRANSMIT_MULT: u32 = 4;
 
-/// Intervals are at least one quantum.
+/// Membership intervals in quanta. Each is at least 1.
 #[derive(Clone, Debug)]
 pub struct Rules {
+    /// The settings that the intervals were derived from.
     pub config: MembershipConfig,
+    /// Time between probes.
     pub probe_interval: u64,
-    /// Wait for the response before others are asked to try.
+    /// Time to wait for a response before asking peers to probe indirectly.
     pub probe_timeout: u64,
-    /// Between two rounds of gossip about members.
+    /// Time between rounds of membership gossip.
     pub gossip_interval: u64,
-    /// Between two exchanges of whole lists, and between two attempts to reach a dead member or a missing seed. The dead
-    /// are told news for so long, so that they may object.
+    /// Time between full syncs, and between attempts to reach a dead member or a missing seed. Dead
+    /// members also keep receiving gossip for this long, so that they can refute it.
     pub sync_interval: u64,
 }
 
 impl Rules {
+    /// Derives the intervals from the probe interval in `config`.
     pub fn new(config: &MembershipConfig, ticks: &Ticks) -> Self {
-        // Phases are drawn as 32-bit numbers of quanta; the checks hold intervals below that.
+        // Phases are drawn as 32-bit numbers of quanta. Validation keeps intervals below that.
         let quanta = |ns| ticks.quantum_from(ns).max(1);
         let probe_ns = config.probe_interval_ns;
         Self {
@@ -45,8 +49,8 @@ impl Rules {
         }
     }
 
-    /// Confirmations after which a suspicion has its shortest length: 2 less than the multiplier, or 0 if there are not
-    /// enough members to confirm it.
+    /// Returns the number of confirmations that reduce a suspicion to its minimum timeout, or 0 if
+    /// the cluster is too small to provide them.
     pub fn confirmations(&self, members: u32) -> u32 {
         let wanted = SUSPICION_MULT.saturating_sub(2);
         if members.saturating_sub(2) < wanted {
@@ -56,7 +60,7 @@ impl Rules {
         }
     }
 
-    /// Length of a suspicion with `confirmed` confirmations [quanta]:
+    /// Returns the suspicion timeout in quanta after `confirmed` confirmations:
     /// `max - (max - min) * ln(confirmed + 1) / ln(wanted + 1)`, at least `min`.
     pub fn suspicion(&self, members: u32, confirmed: u32) -> u64 {
         let scale = libm::log10(f64::from(members.max(1))).max(1.0);
@@ -71,13 +75,14 @@ impl Rules {
         libm::ceil(length.max(shortest)) as u64
     }
 
-    /// How often a load balancer sends a membership update.
+    /// Returns how many times a load balancer sends each membership update.
     pub fn retransmits(&self, members: u64) -> u32 {
         let digits = libm::ceil(libm::log10((members + 1) as f64)) as u32;
         RETRANSMIT_MULT * digits
     }
 
-    /// Factor of the sync interval. It grows in clusters above 32 members, because each sync sends the whole list.
+    /// Returns the multiplier for the sync interval. It grows above 32 members, because each sync
+    /// sends the whole member list.
     pub fn sync_scale(&self, members: u64) -> u64 {
         if members <= 32 {
             return 1;

@@ -1,4 +1,5 @@
-//! `[servers.N.memory]`: what servers remember of earlier requests.
+//! The `[servers.N.memory]` table, which gives each server an LRU cache, and estimates of its hit
+//! ratio.
 
 use super::{CallsConfig, RequestKind, Scenario, ServerGroup, WorkloadConfig, requests};
 use crate::base::time::{Nanos, seconds};
@@ -6,23 +7,25 @@ use crate::document::prelude::*;
 use crate::model::distribution::ServiceDistribution;
 
 settings! {
-    /// A cache: requests for what the server remembers are served in the service time, others take longer. It is looked up
-    /// when service starts and remembered when it ends, and empty after a crash or a restart.
+    /// A cache in each server. A hit takes the normal service time and a miss takes longer.
+    ///
+    /// The key is looked up when service starts and inserted when service ends. A crash or restart
+    /// empties the cache.
     pub struct MemoryConfig {
-        /// What a server remembers; a key takes 1, or the size of its workload.keys.parts. The least recently used goes
-        /// first. More: more requests find what they need.
+        /// Size of each server's LRU cache. A key takes 1 unit, or the size of its
+        /// `workload.keys.parts`.
         "size" => size: u64 = 1_000, count(1..).of("keys"), "required";
-        /// What a request takes longer that finds nothing: the origin, a disk, a store of sessions. It holds its slot
-        /// meanwhile. Longer: less capacity, and it matters more where a request goes.
+        /// Extra service time on a cache miss, such as a fetch from the origin or a disk. The
+        /// request occupies the server during this time.
         "miss" => miss: Option<ServiceDistribution> = None,
             optional(Brief("distribution", "as servers.N.service", OneOf));
-        /// It is fetched again when it is so old. Shorter: fresher, and fewer requests find what they need.
+        /// Time to live of a cache entry.
         "keep" => keep_ns: Option<Nanos> = None, Or("for ever", POSITIVE_TIME);
     }
 }
 
 impl ServerGroup {
-    /// What a request takes longer on the mean that finds nothing in the memory [ns].
+    /// Returns the mean extra service time of a cache miss, or 0 without a cache.
     fn miss_ns(&self) -> f64 {
         let miss = self
             .conduct
@@ -32,42 +35,42 @@ impl ServerGroup {
         miss.map_or(0.0, ServiceDistribution::mean_ns)
     }
 
-    /// What a server can serve a second if this share of the requests finds nothing in its memory.
-    pub(super) fn requests_per_s(&self, kinds: &[RequestKind], missing: f64) -> f64 {
+    /// Estimates the requests per second that one server can serve at the given cache miss ratio.
+    pub(super) fn requests_per_s(&self, kinds: &[RequestKind], miss_ratio: f64) -> f64 {
         let calls = self.conduct.calls.as_ref();
-        let own_ns = requests::mean_ns(kinds, self.service.mean_ns()) / self.speed
-            + missing * self.miss_ns();
-        let busy_ns = own_ns + calls.map_or(0.0, CallsConfig::wait_ns);
+        let service_ns = requests::mean_ns(kinds, self.service.mean_ns()) / self.speed
+            + miss_ratio * self.miss_ns();
+        let busy_ns = service_ns + calls.map_or(0.0, CallsConfig::wait_ns);
         let per_s = f64::from(self.capacity) * 1e9 / busy_ns;
         calls.map_or(per_s, |calls| calls.limited(per_s))
     }
 }
 
 impl Scenario {
-    /// How long it takes until servers remember what they can, or all there is [s].
+    /// Estimates the time until the caches are full or hold every key.
     pub fn memory_fills_s(&self) -> f64 {
         if !self.has_memory() {
             return 0.0;
         }
-        // By then, one in twenty of keys that are asked for equally often has not come.
+        // After three requests per key, about 5% of equally popular keys are still unseen.
         let chats = self.workload.sessions.filter(|sessions| sessions.history);
         let chats = chats.map_or(0.0, |_| self.session_count());
-        3.0 * self.key_count().min(self.remembered()).max(chats) / self.arrivals_per_s()
+        3.0 * self.key_count().min(self.cache_capacity_keys()).max(chats) / self.arrivals_per_s()
     }
 
-    /// How many keys all servers together remember, at most.
+    /// Returns an upper bound on the number of entries in all caches together.
     pub fn keys_remembered(&self) -> f64 {
         let copies = f64::from(self.server_count()) * self.key_count();
-        let asked = self.arrivals_per_s() * seconds(self.duration_ns);
+        let requests = self.arrivals_per_s() * seconds(self.duration_ns);
         if self.has_memory() {
-            self.remembered().min(copies).min(asked)
+            self.cache_capacity_keys().min(copies).min(requests)
         } else {
             0.0
         }
     }
 
-    /// The same if there were enough of them.
-    fn remembered(&self) -> f64 {
+    /// Returns the number of mean-sized keys that fit in all caches together.
+    fn cache_capacity_keys(&self) -> f64 {
         let size = |group: &ServerGroup| {
             let size = group
                 .conduct
@@ -84,7 +87,7 @@ impl Scenario {
             .map_or(1.0, |keys| keys.size_mean().max(1e-9))
     }
 
-    /// How many different keys requests have; without keys, how many sessions there are.
+    /// Returns the number of distinct keys, or the number of sessions if requests have no keys.
     fn key_count(&self) -> f64 {
         let keys = self.workload.keys.as_ref();
         keys.map_or_else(
@@ -93,69 +96,72 @@ impl Scenario {
         )
     }
 
+    /// Returns whether any server has a cache.
     pub fn has_memory(&self) -> bool {
         self.all_groups()
             .any(|group| group.conduct.memory.is_some())
     }
 
-    /// Share of what requests need that they do not find if any server gets any of them.
+    /// Estimates the cache miss ratio under random routing.
     pub(super) fn missing_share(&self) -> f64 {
-        1.0 - self.found_share(self.remembered() / f64::from(self.configured_count()).max(1.0))
+        1.0 - self.hit_ratio_with_keys(self.cache_capacity_keys() / f64::from(self.configured_count()).max(1.0))
     }
 
-    /// Share of the requests whose key is in a memory of this size.
+    /// Estimates the hit ratio of one cache of the given size.
     pub(super) fn held_share(&self, size: u64) -> f64 {
-        let each = self
+        let key_size = self
             .workload
             .keys
             .as_ref()
             .map_or(1.0, |keys| keys.size_mean().max(1e-9));
-        self.found_share(size as f64 / each)
+        self.hit_ratio_with_keys(size as f64 / key_size)
     }
 
-    /// Share of the requests whose key is one of so many that are remembered.
-    fn found_share(&self, remembered: f64) -> f64 {
+    /// Estimates the hit ratio of a cache that holds `cached_keys` keys.
+    fn hit_ratio_with_keys(&self, cached_keys: f64) -> f64 {
         let Some(keys) = &self.workload.keys else {
-            // The first request of a session finds nothing.
-            let first = self
+            // The first request of each session is always a miss.
+            let session_length = self
                 .workload
                 .sessions
                 .and_then(|sessions| sessions.requests);
-            let again = 1.0 - first.map_or(0.0, f64::recip);
-            return again * (remembered / self.session_count().max(1.0)).min(1.0);
+            let repeat_fraction = 1.0 - session_length.map_or(0.0, f64::recip);
+            return repeat_fraction * (cached_keys / self.session_count().max(1.0)).min(1.0);
         };
-        keys.popularity.share_of(remembered.max(1.0)).min(1.0)
+        keys.popularity.share_of(cached_keys.max(1.0)).min(1.0)
     }
 
-    /// Share of what requests need that they find if each goes where it is remembered; `None` if nobody knows.
+    /// Estimates the hit ratio if every request went to the server that caches its input. Returns
+    /// `None` without caches, or if a trace or request kinds make it unpredictable.
     pub fn findable_share(&self) -> Option<f64> {
         let is_known =
             self.has_memory() && !self.workload.states_keys_or_tokens() && self.requests.is_empty();
-        let [common, said, own] = self.workload.needed();
-        let found = self.found_share(self.remembered()) * common + said;
-        is_known.then(|| found / (common + said + own))
+        let input = self.workload.input_size();
+        let cached = self.hit_ratio_with_keys(self.cache_capacity_keys()) * input.shared + input.history;
+        is_known.then(|| cached / input.total())
     }
 
-    /// How long a server takes to read or fetch all that a request needs [ns].
+    /// Returns the time that a server takes to fetch or prefill a request's input when none of it
+    /// is cached.
     pub fn reading_ns(&self) -> f64 {
         let Some(group) = self.servers.first() else {
             return 0.0;
         };
         group.conduct.tokens.map_or(group.miss_ns(), |tokens| {
-            self.workload.needed().iter().sum::<f64>() / tokens.prefill_per_s * 1e9
+            self.workload.input_size().total() / tokens.prefill_per_s * 1e9
         })
     }
 
-    /// How many requests can be read or fetched at once.
+    /// Returns the number of cache misses or prefills that the fleet can process concurrently.
     pub fn readers(&self) -> f64 {
-        let reads_one = self
+        let is_llm = self
             .servers
             .iter()
             .any(|group| group.conduct.tokens.is_some());
         match self.prefill_servers {
-            0 if reads_one => self.configured_count().into(),
+            0 if is_llm => self.configured_count().into(),
             0 => self.slots() as f64,
-            readers => readers.into(),
+            prefill_servers => prefill_servers.into(),
         }
     }
 
@@ -169,22 +175,22 @@ impl Scenario {
         let has_keys = self.workload.has_keys() || self.workload.tokens.is_some();
         checker.check(has_keys, "servers", &["workload"], message);
         let message = "are too many for servers that remember them; allowed: up to 2^32";
-        let fine = keys
+        let is_valid = keys
             .as_ref()
             .is_none_or(|keys| keys.popularity.count() <= 1 << 32);
-        checker.check(fine, "workload.keys", &[], message);
-        for (number, group) in self.servers.iter().enumerate() {
+        checker.check(is_valid, "workload.keys", &[], message);
+        for (index, group) in self.servers.iter().enumerate() {
             let Some(memory) = &group.conduct.memory else {
                 continue;
             };
             let message = "is missing: how much longer does a request take that finds nothing? \
                            help: write miss.constant.mean = \"50ms\"";
-            let fine = memory.miss.is_some() || group.conduct.tokens.is_some();
-            checker.check(fine, &format!("servers.{number}.memory.miss"), &[], message);
+            let is_valid = memory.miss.is_some() || group.conduct.tokens.is_some();
+            checker.check(is_valid, &format!("servers.{index}.memory.miss"), &[], message);
         }
         let message = "the trace states how long requests take, whatever servers remember; \
                        help: leave `service` out of the trace, or take servers.N.memory out";
-        let fine = !self.workload.states_service();
-        checker.check(fine, "workload.arrivals.trace.service", &[], message);
+        let is_valid = !self.workload.states_service();
+        checker.check(is_valid, "workload.arrivals.trace.service", &[], message);
     }
 }

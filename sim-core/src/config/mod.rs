@@ -1,7 +1,12 @@
-//! The checked scenario: what the engine runs.
+//! The scenario: everything that describes a simulation, and how it is read and validated.
 //!
-//! [`Scenario::parse`] reads a scenario file. It returns a possible scenario with all defaults, or **all** errors of
-//! the file, each with its place in the text. Code that builds a scenario itself calls [`Scenario::validate`].
+//! Start with [`Scenario`]. [`Scenario::parse`] reads a scenario file and returns either a valid
+//! scenario with all defaults filled in or every error in the file, each with its location. Code
+//! that builds a scenario directly calls [`Scenario::validate`].
+//!
+//! Most modules here declare one table of the file with the `settings!` macro. The doc comments on
+//! those keys are also the user reference that `lbsim list keys` prints. [`setup`] and
+//! [`fault_schedule`] derive the parameters of a single run from a scenario.
 
 mod autoscale; // how many servers there are
 mod calls; // what they need of a fleet behind

@@ -1,11 +1,15 @@
-//! Which request loop and which model of a server a scenario needs: the simple ones take less time and memory, and the
-//! general ones give the same results.
+//! Decides which request loop and which server model a scenario needs.
+//!
+//! The simple implementations use less time and memory. The general ones support every feature and
+//! give the same results where both apply.
 
 use super::{Conduct, FaultKind, OnNoServer, PolicyConfig, Scenario};
 
 impl Scenario {
-    /// Whether load balancers need the general request loop under a policy. In the simple one every request ends with its
-    /// first response, and load balancers use only the result of that response.
+    /// Returns whether load balancers need the general request loop for `policy`.
+    ///
+    /// In the simple loop, every request ends with its first response, and load balancers use only
+    /// the outcome of that response.
     pub fn needs_general_loop(&self, policy: &PolicyConfig) -> bool {
         let Self {
             workload, health, ..
@@ -30,22 +34,24 @@ impl Scenario {
             || self.has_faults(|kind| matches!(kind, FaultKind::Partition { .. }))
     }
 
-    /// Whether any server needs the general model under a policy, which simulates each completion as an event.
+    /// Returns whether any server needs the event-driven model for `policy`. That model simulates
+    /// each completion as an event.
     pub fn needs_events(&self, policy: &PolicyConfig) -> bool {
         self.all_need_events(policy) || self.has_faults(FaultKind::changes_service)
     }
 
-    /// The same for servers that no fault hits.
+    /// Returns whether every server needs the event-driven model for `policy`, including servers
+    /// that no fault affects.
     pub fn all_need_events(&self, policy: &PolicyConfig) -> bool {
         let Self { workload, .. } = self;
         self.servers
             .iter()
-            .any(|g| g.autoscale.is_some() || g.conduct != Conduct::default())
+            .any(|group| group.autoscale.is_some() || group.conduct != Conduct::default())
             || policy.needs().messages()
             || workload.attempts.can_cancel()
     }
 
-    /// Whether clients have sessions or connections, or servers remember what they ask for.
+    /// Returns whether the scenario tracks per-client state: sessions, connections or cached keys.
     pub(super) fn knows_clients(&self) -> bool {
         self.workload.sessions.is_some()
             || self.workload.attempts.connections.is_some()
@@ -53,13 +59,13 @@ impl Scenario {
             || self.has_memory()
     }
 
-    /// Whether there are such faults, or may be by chance.
-    fn has_faults(&self, is_such: fn(&FaultKind) -> bool) -> bool {
+    /// Returns whether any scheduled fault or any kind of random fault satisfies `predicate`.
+    fn has_faults(&self, predicate: fn(&FaultKind) -> bool) -> bool {
         let random = self.chaos.iter().flat_map(|chaos| &chaos.kinds);
         self.faults
             .iter()
             .map(|fault| &fault.kind)
             .chain(random)
-            .any(is_such)
+            .any(predicate)
     }
 }

@@ -1,14 +1,18 @@
-//! Accidents that happen in two ways, of which a scenario says one: the other may have the opposite answer.
+//! Sensitivity checks: variants of a scenario in which a fault behaves differently, which may
+//! change the ranking of the policies.
 
 use super::{FaultKind, Scenario};
 use crate::base::time::SECOND;
 
 impl Scenario {
-    /// The same scenario with accidents of the other kind, and what they are: where nothing says otherwise, crashes are those of
-    /// processes, and load balancers are told of restarts or not as it is usual for each system.
+    /// Returns the variants that differ from this scenario, each with a description for the user.
+    ///
+    /// In one variant, crashes make the host unreachable instead of ending only the process. In the
+    /// other, load balancers that are never notified of restarts and removals are notified after
+    /// one second.
     pub fn otherwise(&self) -> Vec<(&'static str, Self)> {
-        let mut vanishing = self.clone();
-        for fault in &mut vanishing.faults {
+        let mut unreachable = self.clone();
+        for fault in &mut unreachable.faults {
             if let FaultKind::Crash {
                 silent: false,
                 vanish,
@@ -18,29 +22,30 @@ impl Scenario {
                 *vanish = true;
             }
         }
-        let mut told = self.clone();
-        let own = (!self.heartbeat.is_on).then_some(&mut told.health);
-        let systems = told.systems.values_mut().map(|system| &mut system.health);
-        let mut untold = false;
-        for health in own.into_iter().chain(systems) {
-            untold |= health.discovery.delay_ns.is_none();
+        let mut notified = self.clone();
+        let default_health = (!self.heartbeat.is_on).then_some(&mut notified.health);
+        let systems = notified.systems.values_mut().map(|system| &mut system.health);
+        let mut has_static_list = false;
+        for health in default_health.into_iter().chain(systems) {
+            has_static_list |= health.discovery.delay_ns.is_none();
             health.discovery.delay_ns.get_or_insert(SECOND);
         }
-        let stops = self.faults.iter().any(|fault| {
+        let has_graceful_stops = self.faults.iter().any(|fault| {
             use FaultKind::{Remove, Restart};
             matches!(
                 fault.kind,
                 Restart { grace_ns: None, .. } | Remove { grace_ns: None, .. }
             )
         });
-        let dies = vanishing.faults != self.faults;
+        let has_process_crashes = unreachable.faults != self.faults;
         let vanish = "if the machines vanish, not only the processes (vanish = true)";
         let drain = "if somebody drains the servers first (discovery.delay = \"1s\")";
-        let found = [(dies, vanish, vanishing), (stops && untold, drain, told)];
-        found
-            .into_iter()
-            .filter(|found| found.0)
-            .map(|(_, what, other)| (what, other))
-            .collect()
+        [
+            has_process_crashes.then_some((vanish, unreachable)),
+            (has_graceful_stops && has_static_list).then_some((drain, notified)),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
     }
 }

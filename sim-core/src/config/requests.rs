@@ -1,31 +1,36 @@
-//! `[[requests]]`: kinds of requests that take other times than the usual ones.
+//! The `[[requests]]` tables: kinds of requests whose cost differs from the default.
 
 use super::fleet::is_name;
 use super::{ClosedLoop, FRONT, Scenario, TokenCounts};
 use crate::document::prelude::*;
 use crate::model::distribution::ServiceDistribution;
 
-/// The name of the requests that are of no kind: they take the `service` of their servers.
+/// The name of the default request kind, which uses the servers' own `service` distribution.
 pub const USUAL: &str = "usual";
-/// The share of all requests.
+/// 100% in parts per million.
 pub(super) const ALL_PPM: u32 = 1_000_000;
 
 settings! {
+    /// A class of requests with its own service time or token counts.
     pub struct RequestKind {
-        /// What metrics call these requests: export.latency_ms_p99. All others are `usual`. No effect on results.
+        /// Prefix of this kind's metrics, as in `export.latency_ms_p99`. Requests of no kind are
+        /// called `usual`. Does not affect results.
         "name" => name: String = "export".to_owned(), Text("letters, digits, - _"), "required";
-        /// Their part of workload.arrivals. Higher: they take more of the slots.
+        /// Fraction of `workload.arrivals` that is of this kind.
         "share" => share_ppm: u32 = 0, at_least(0.0).to(1.0);
-        /// Clients that send only these, beside workload.arrivals: clients and think, as in workload.arrivals.closed_loop.
+        /// Closed-loop clients that send only this kind, in addition to `workload.arrivals`. See
+        /// `workload.arrivals.closed_loop`.
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
             optional(Brief("", "{ clients = 4, think.constant.mean = \"1s\" }", Table));
-        /// Their service time at speed 1, in place of that of the servers. Longer: the others wait behind them.
+        /// Service time at speed 1. It replaces the servers' own distribution.
         "service" => service: Option<ServiceDistribution> = None,
             optional(Brief("distribution", "as servers.N.service", OneOf));
-        /// Their lengths, where servers count tokens. Their prompts have nothing in common, and workload.goals are not for them.
+        /// Prompt and output lengths on LLM servers. These prompts share no prefix, and
+        /// `workload.goals` do not apply to them.
         "tokens" => tokens: Option<TokenCounts> = None, optional(Brief("", "as workload.tokens", Table));
-        /// Servers that count tokens begin with the lowest number, and interrupt the highest when their memory is full, as vLLM with
-        /// --scheduling-policy priority. Usual requests have 0. Higher: these wait longer.
+        /// Scheduling priority on LLM servers, as with vLLM's `--scheduling-policy priority`. The
+        /// lowest number starts first, and the highest is preempted when the KV cache is full.
+        /// Requests of no kind have 0.
         "priority" => priority: u32 = 0, count(..=1_000), "0";
     }
 }
@@ -36,7 +41,8 @@ impl RequestKind {
     }
 }
 
-/// The key `requests`. Goals may name them.
+/// Visits the `requests` key. When reading, also stores the names in the reader, because `[expect]`
+/// and `[target]` can refer to them.
 pub(super) fn request_kinds(kinds: &mut Vec<RequestKind>, keys: &mut Keys<'_, '_, '_>) {
     {
         rows! { keys; "requests" => kinds = Vec::new(), Tables; }
@@ -46,7 +52,7 @@ pub(super) fn request_kinds(kinds: &mut Vec<RequestKind>, keys: &mut Keys<'_, '_
     }
 }
 
-/// With the usual requests at the end; none if all are usual.
+/// Returns the names of `kinds` followed by that of the default kind. Empty if `kinds` is.
 fn names(kinds: &[RequestKind]) -> impl Iterator<Item = &str> {
     kinds
         .iter()
@@ -54,42 +60,45 @@ fn names(kinds: &[RequestKind]) -> impl Iterator<Item = &str> {
         .chain((!kinds.is_empty()).then_some(USUAL))
 }
 
-/// Mean service time of what arrives, if usual requests take so long [ns].
-pub(super) fn mean_ns(kinds: &[RequestKind], usual_ns: f64) -> f64 {
-    let more_ns = |kind: &RequestKind| {
+/// Returns the mean service time over all kinds, given that of the default kind.
+pub(super) fn mean_ns(kinds: &[RequestKind], default_ns: f64) -> f64 {
+    let extra_ns = |kind: &RequestKind| {
         kind.share()
             * kind
                 .service
                 .as_ref()
-                .map_or(0.0, |own| own.mean_ns() - usual_ns)
+                .map_or(0.0, |service| service.mean_ns() - default_ns)
     };
-    kinds.iter().map(more_ns).fold(usual_ns, |sum, ns| sum + ns)
+    kinds.iter().map(extra_ns).fold(default_ns, |sum, ns| sum + ns)
 }
 
 impl Scenario {
-    /// In the order of [`crate::model::result::RunResult::kinds`].
+    /// Returns the names of the request kinds, in the order of
+    /// [`crate::model::result::RunResult::kinds`].
     pub fn kind_names(&self) -> impl Iterator<Item = &str> {
         names(&self.requests)
     }
 
-    /// The clients of each kind, and then those of the workload.
+    /// Returns the closed-loop clients of each request kind, followed by those of the workload.
     pub fn closed_loops(&self) -> impl Iterator<Item = Option<&ClosedLoop>> {
-        let of_kinds = self.requests.iter().map(|kind| kind.closed_loop.as_ref());
-        of_kinds.chain([self.workload.closed_loop.as_ref()])
+        let kind_clients = self.requests.iter().map(|kind| kind.closed_loop.as_ref());
+        kind_clients.chain([self.workload.closed_loop.as_ref()])
     }
 
+    /// Returns whether opening a connection costs service time on any server.
     pub fn has_handshakes(&self) -> bool {
         self.all_groups().any(|group| group.handshake_ns.is_some())
     }
 
-    /// Whether the work of an attempt depends on what only its load balancer knows: its kind, or its connection.
+    /// Returns whether load balancers compute each attempt's service time. They must if it depends
+    /// on the request kind or on a new connection, which only they know.
     pub fn nodes_state_work(&self) -> bool {
         !self.requests.is_empty() && self.workload.tokens.is_none() || self.has_handshakes()
     }
 
     pub(super) fn check_requests(&self, checker: &mut Checker) {
-        for (number, kind) in self.requests.iter().enumerate() {
-            let key = format!("requests.{number}");
+        for (index, kind) in self.requests.iter().enumerate() {
+            let key = format!("requests.{index}");
             let is_taken = self.kind_names().filter(|name| *name == kind.name).count() > 1
                 || kind.name == FRONT
                 || self
@@ -98,12 +107,12 @@ impl Scenario {
                     .any(|policy| policy.name() == kind.name);
             let message = "cannot stand before a metric; allowed: 1 to 100 letters, digits, `-` and `_`, \
                            other than `usual`, `front` and the names of other kinds and of policies";
-            let fine = is_name(&kind.name) && !kind.name.contains('.') && !is_taken;
-            checker.check(fine, &format!("{key}.name"), &[], message);
+            let is_valid = is_name(&kind.name) && !kind.name.contains('.') && !is_taken;
+            checker.check(is_valid, &format!("{key}.name"), &[], message);
             let message = "nobody sends these; help: write share = 0.1, or closed_loop";
-            let fine = kind.share_ppm > 0 || kind.closed_loop.is_some();
-            checker.check(fine, &key, &[&format!("{key}.share")], message);
-            let (fine, message) = if self.workload.tokens.is_some() {
+            let is_valid = kind.share_ppm > 0 || kind.closed_loop.is_some();
+            checker.check(is_valid, &key, &[&format!("{key}.share")], message);
+            let (is_valid, message) = if self.workload.tokens.is_some() {
                 let message = "servers count tokens; help: write tokens = { prompt = 4000, output = 500 }, and no `service`";
                 (kind.tokens.is_some() && kind.service.is_none(), message)
             } else {
@@ -113,7 +122,7 @@ impl Scenario {
                     message,
                 )
             };
-            checker.check(fine, &key, &["workload"], message);
+            checker.check(is_valid, &key, &["workload"], message);
         }
         let shares: u64 = self
             .requests
@@ -124,8 +133,8 @@ impl Scenario {
         checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
         let message =
             "the trace states how long requests take; help: leave `service` out of the trace";
-        let fine = self.requests.is_empty() || !self.workload.states_service();
-        checker.check(fine, "requests", &[], message);
+        let is_valid = self.requests.is_empty() || !self.workload.states_service();
+        checker.check(is_valid, "requests", &[], message);
         let message = "`handshake`, and [[requests]] with a `service`, are not possible yet where servers have a memory; \
                        help: take them out, or `memory`";
         checker.check(

@@ -1,4 +1,4 @@
-//! The scenario: its settings, and how it is read, written and checked.
+//! The top-level [`Scenario`] type, and how a scenario is parsed, validated and written back.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,92 +15,116 @@ use crate::document::checker::Limits;
 use crate::document::overrides::{Overlay, SYSTEM, apply, set, written};
 use crate::document::prelude::*;
 use crate::document::reader::{ReadFile, Texts};
-use crate::document::toml_tree::{self, Text as Layer, parse_file};
+use crate::document::toml_tree::{self, parse_file};
 use crate::messages::load_signal::Notice;
 use crate::policy::settings::policies;
 
-/// Most `[[servers]]` groups. Some figures look for the group of each server.
-const GROUPS_MAX: usize = 65_536;
+/// Maximum number of `[[servers]]` groups. Some metrics search the groups once per server.
+const MAX_GROUPS: usize = 65_536;
 
 settings! {
-    /// A fleet, its workload, and what is to be learnt about it.
+    /// A fleet, its workload, the faults to inject and the policies to compare.
     pub struct Scenario {
-        /// Name of the scenario, in file names and tables. No effect on results.
+        /// Name of the scenario, used in file names and tables. Does not affect results.
         "name" => name: String = "my-scenario".to_owned(),
             Text("1 to 100 letters, digits, - _ ."), "required";
-        /// Requests that arrive before this are measured. The run goes on until they have ended, and others arrive
-        /// meanwhile. Longer: narrower confidence intervals, longer runs.
+        /// Simulated time at which measurement ends. Requests keep arriving until all measured
+        /// requests have finished. A longer run gives narrower confidence intervals.
         "duration" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME, "required";
-        /// Requests that arrive before this are simulated, not measured; auto finds it with a pilot run of each policy
-        /// (MSER-5). Too short: the empty start flatters the means. Too long: fewer samples.
+        /// Initial period whose requests are simulated but not measured. `auto` finds it with a
+        /// pilot run of each policy (MSER-5). If it is too short, the empty queues at the start
+        /// make the results look better than they are.
         "warmup" => warmup_ns: Nanos = duration_ns / 10, WARMUP, "10 % of duration";
-        /// A pilot run (`bench_harness::warmup`) has to find the warm-up before the scenario can run; `warmup_ns` is a
-        /// placeholder.
+        /// Whether a pilot run (`bench_harness::warmup`) must determine the warmup before the
+        /// scenario can run. If so, `warmup_ns` is a placeholder.
         "warmup" => warmup_auto: bool = false, IsAuto;
-        /// Longest time after duration to wait for the last measured requests. Too short: those left are in_flight,
-        /// and latencies as long as theirs are lower bounds.
+        /// Maximum time to wait after `duration` for measured requests to finish. Unfinished
+        /// requests count as `in_flight`, and their latencies are lower bounds.
         "drain" => drain_ns: Nanos = 10 * SECOND, TIME;
-        /// All randomness derives from it. Another seed is another sample of the same scenario.
+        /// Seed for all random numbers. A different seed gives another sample of the same scenario.
         "seed" => seed: u64 = 1, Within("0 to 2^64 - 1", count(..));
-        /// Replicate until the 95 % interval of the metric's mean is no wider to either side, for every policy.
-        /// Narrower: more replications, as the inverse square.
+        /// Target half-width of the 95% confidence interval of the metric's mean. Replications are
+        /// added until every policy reaches it. Halving the target takes about four times as many.
         "target" => target: Vec<Target> = Vec::new(), HalfWidths;
-        // With fewer than 5, an estimate of the spread that is too small by chance would end the search.
-        /// Independent repetitions of each policy; with a target, the least. More: narrower confidence intervals; time
-        /// grows in proportion.
+        // With fewer than 5 replications, a variance estimate that is low by chance could stop
+        // the replications too early.
+        /// Number of independent runs of each policy, or the minimum number if a `target` is set.
+        /// More runs give narrower confidence intervals.
         "replications" => replications: u32 = 5,
             Within("1 to 1000000, with a target from 2", count(1..=1_000_000).of("runs"));
-        /// With a target, the most repetitions. Higher: narrow targets are reached, in more time.
+        /// Maximum number of runs of each policy when a `target` is set.
         "replications_max" => replications_max: u32 = 50.max(*replications),
             Within("replications to 1000000", count(..).of("runs")), "50";
+        /// Network delays.
         "network" => network: NetworkConfig = NetworkConfig::default(), Table;
+        /// The load balancers.
         "nodes" => nodes: NodesConfig = NodesConfig::default(), Table;
+        /// Request kinds that differ from the default, from `[[requests]]`.
         requests: Vec<RequestKind> = Vec::new(), request_kinds;
-        /// Ids of servers run through the groups in order.
-        servers: Vec<ServerGroup> = Vec::new(), |own, keys: &mut _| server_groups(own, requests, keys);
-        /// So many servers of a language model, the first ones, only read prompts; the load balancer then selects one of the others
-        /// to write the answer. 0: each does both. More: sooner first tokens, until answers find no room.
+        /// The server groups. Server IDs are assigned in group order.
+        servers: Vec<ServerGroup> = Vec::new(), |groups, keys: &mut _| server_groups(groups, requests, keys);
+        /// Number of LLM servers, counted from the first, that only do prefill. The load balancer
+        /// then selects one of the remaining servers to decode. With 0, every server does both.
         "prefill_servers" => prefill_servers: u32 = 0, Within("0 to all servers but one", count(..).of("servers"));
-        /// Fleets that servers call, from the front to the back.
+        /// The fleets that servers call, ordered so that each follows its caller.
         behind: Vec<FleetBehind> = Vec::new(), fleet_key;
+        /// Request arrivals and client behavior.
         "workload" => workload: WorkloadConfig = WorkloadConfig::default(), Table, "required";
+        /// The load-balancing policies to compare.
         policies: Vec<PolicyConfig> = vec![PolicyConfig::LowestLatency(LowestLatencyConfig::default())], policy_keys;
-        /// What real systems among the policies do in their own way, by their names. [`Scenario::to_toml`] writes it,
-        /// [`Source::parse_over`] reads it.
+        /// The load balancer settings of each policy that models a real proxy, by policy name.
+        /// [`ScenarioSource::parse_with_overlays`] reads them and [`Scenario::to_toml`] writes
+        /// them.
         systems: BTreeMap<&'static str, Balancer> = BTreeMap::new(), no_keys;
-        /// Reports of servers to load balancers. off: load balancers know only what they send.
+        /// Periodic load reports from servers to load balancers. With `off`, a load balancer knows
+        /// only the load that it sends itself.
         "heartbeat" => heartbeat: HeartbeatConfig = HeartbeatConfig::default(), Heartbeats, "on";
+        /// Gossip between load balancers, if enabled.
         "gossip" => gossip: Option<GossipConfig> = None, optional(Table);
+        /// Restricts each load balancer to a subset of the servers.
         "subset" => subset: Option<SubsetConfig> = None, optional(OneOf);
+        /// How traffic fails over between priority levels.
         "priorities" => priorities: PrioritiesConfig = PrioritiesConfig::default(), Table;
-        /// Which zones a node sends to. all: every server alike; own: its own zone while that has a healthy server.
+        /// Zones that a load balancer sends requests to. `all`: every zone alike. `own`: its own
+        /// zone while that has a healthy server.
         "zones" => zones: ZoneRule = ZoneRule::All, OneOf;
+        /// Session affinity, if enabled.
         "sticky" => sticky: Option<StickyConfig> = None, optional(Table);
+        /// Service discovery, health checks and circuit breakers.
         health: HealthConfig = HealthConfig::default();
+        /// How load balancers treat the load reports that they receive.
         reports: Reports = Reports::default();
+        /// The membership protocol among load balancers, if enabled.
         "membership" => membership: Option<MembershipConfig> = None, optional(Table);
+        /// Time steps of the simulation engine.
         "engine" => engine: EngineConfig = EngineConfig::default(), Table;
+        /// Scheduled faults.
         "faults" => faults: Vec<Fault> = Vec::new(), Tables;
+        /// Random faults, if enabled.
         "chaos" => chaos: Option<ChaosConfig> = None, optional(Table);
-        /// Bound on a metric, or on that of a policy or a fleet behind (NAME.metric); `lbsim run` fails when it is missed. No effect on
-        /// results.
+        /// Bound on a metric. `lbsim run` fails if it is violated. Write NAME.metric for a single
+        /// policy or a dependency. Does not affect results.
         "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(policies);
-        /// Bound on a metric that is to hold while an accident of `lbsim drill` lasts. No effect on results.
+        /// The SLO: a bound on a metric that must hold during each `lbsim drill` test. Does not
+        /// affect results.
         "objective" => objective: Vec<Expectation> = Vec::new(), Bounds(policies);
-        /// What the load balancers speak with the servers. `lbsim drill` recommends HTTP directives only for http. No effect on
-        /// results.
+        /// Protocol between load balancers and servers. `lbsim drill` recommends HTTP directives
+        /// only for `http`. Does not affect results.
         "protocol" => protocol: Protocol = Protocol::Http, OneOf;
-        /// Settings that `lbsim drill` must not recommend changing. The import lists those that the configuration relies on in
-        /// a way that lbsim does not simulate. No effect on results.
+        /// Settings that `lbsim drill` must not recommend changing. `lbsim import` lists those that
+        /// the configuration relies on in a way that lbsim does not simulate. Does not affect
+        /// results.
         "keep" => keep: Vec<KeptSetting> = Vec::new(),
             Within("a list of policy, health_checks, retries, attempt_timeout", Several(OneOf)), "none";
+        /// Custom and required failure tests.
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
+        /// Values in this scenario that are assumed rather than known.
         "guessed" => guessed: Vec<Guess> = Vec::new(), Tables;
         => Self::check;
     }
 }
 
-/// `"auto"` or a duration: they are two fields of the scenario.
+/// Reads the duration from the `warmup` key. [`IsAuto`] reads the same key into a second field.
 const WARMUP: Special<Nanos> = Special(
     "time",
     "0 to below duration, or auto",
@@ -108,6 +132,7 @@ const WARMUP: Special<Nanos> = Special(
     |ns| Written::text(&format_duration(*ns)),
 );
 
+/// Reads whether the `warmup` key is `"auto"`.
 struct IsAuto;
 
 impl Kind<bool> for IsAuto {
@@ -126,8 +151,9 @@ impl Kind<bool> for IsAuto {
     fn list(&self, _: Key, _: &mut Vec<Key>) {}
 }
 
-/// `[policy]`, whose keys are names of policies. [`Scenario::check`] checks them. Before reading, `chosen` has those that
-/// a file may name beside the built-in ones.
+/// Visits the `[policy]` table, whose keys are policy names. [`Scenario::check`] validates them.
+///
+/// When reading, `chosen` initially holds the custom policies that the file may name.
 fn policy_keys(chosen: &mut Vec<PolicyConfig>, keys: &mut Keys<'_, '_, '_>) {
     match keys {
         Keys::Read(reader, section) => *chosen = policies(reader, section, chosen),
@@ -146,34 +172,43 @@ fn policy_keys(chosen: &mut Vec<PolicyConfig>, keys: &mut Keys<'_, '_, '_>) {
     }
 }
 
-/// A check of a scenario that has no other errors: whether there is enough memory, for example.
+/// An extra check, such as a memory limit, that runs only on an otherwise valid scenario.
 pub type Check<'a> = dyn Fn(&Scenario) -> Option<ConfigError> + 'a;
 
-/// Everything a scenario is made from.
+/// The inputs from which a scenario is parsed.
 pub struct Source<'a> {
+    /// Contents of the scenario file.
     pub text: &'a str,
-    /// `(dotted key, value)`; later ones win.
+    /// `(dotted key, value)` pairs that replace values in the file. Later pairs take precedence.
     pub overrides: &'a [(String, String)],
+    /// Loads files that the scenario refers to.
     pub read: &'a ReadFile<'a>,
-    /// Metrics that `[expect]` may name; `None`: any.
+    /// Metric names that the scenario may use. `None` accepts any name.
     pub metrics: Option<&'a [&'a str]>,
+    /// An extra check to run if the scenario has no other errors.
     pub check: Option<&'a Check<'a>>,
-    /// Policies that it may name beside the built-in ones.
+    /// Policies that the scenario may name in addition to the built-in ones.
     pub custom: &'a [CustomPolicy],
 }
 
 impl Source<'_> {
-    /// # Errors
-    /// All errors at once, in the order of the text; of a text that is not TOML, its syntax errors.
-    pub fn parse(&self) -> Result<Scenario, Vec<ConfigError>> {
-        self.parse_over(parse_file(self.text, Layer::File)?, "", &[])
-    }
-
-    /// Reads the scenario with values of a sweep file, whose text is `overlay_text`. Overrides win over them. `root` is
-    /// `parse_file(self.text, Text::File)`, so that a sweep parses the file only once.
+    /// Parses and validates the scenario.
     ///
     /// # Errors
-    /// All errors at once, in the order of the texts.
+    /// Returns all errors in source order. If the text is not valid TOML, returns only the syntax
+    /// errors.
+    pub fn parse(&self) -> Result<Scenario, Vec<ConfigError>> {
+        self.parse_over(parse_file(self.text, toml_tree::Text::File)?, "", &[])
+    }
+
+    /// Parses and validates the scenario with values from a sweep file applied. Overrides take
+    /// precedence over those values.
+    ///
+    /// `root` is the parsed form of `self.text`, so that a sweep parses the file only once.
+    /// `overlay_text` is the text of the sweep file.
+    ///
+    /// # Errors
+    /// Returns all errors in source order.
     pub fn parse_over(
         &self,
         mut root: Node,
@@ -184,10 +219,10 @@ impl Source<'_> {
         errors.extend(
             overlays
                 .iter()
-                .filter_map(|one| set(&mut root, *one, Origin::Overlay)),
+                .filter_map(|overlay| set(&mut root, *overlay, Origin::Overlay)),
         );
-        for (number, (key, value)) in self.overrides.iter().enumerate() {
-            errors.extend(apply(&mut root, number, key, value));
+        for (index, (key, value)) in self.overrides.iter().enumerate() {
+            errors.extend(apply(&mut root, index, key, value));
         }
         settle(&mut root);
         let overrides: Vec<String> = self
@@ -204,10 +239,10 @@ impl Source<'_> {
         reader.metrics = self.metrics;
         reader.of_balancers = &systems::OF_BALANCERS;
 
-        let behind = fleets::find(&mut root, &mut reader, self);
+        let dependencies = fleets::find(&mut root, &mut reader, self);
         let mut scenario = Scenario::read(&mut reader, &root, self.custom);
         errors.extend(systems::errors(&mut scenario, &root, &mut reader));
-        errors.extend(fleets::read(behind, &mut scenario, &reader, self));
+        errors.extend(fleets::read(dependencies, &mut scenario, &reader, self));
         if errors.is_empty() {
             let error = self.check.and_then(|check| check(&scenario));
             errors.extend(error.map(|error| reader.locate(error)));
@@ -221,14 +256,14 @@ impl Source<'_> {
     }
 }
 
-/// `system` is another word for `policy`.
+/// Renames the alias `system` to `policy`. Returns an error if the file sets both.
 pub(super) fn one_word_for_policy(root: &mut Node) -> Option<ConfigError> {
     let Value::Table(entries) = &mut root.value else {
         return None;
     };
-    let is_there = entries.iter().any(|entry| entry.key == "policy");
+    let has_policy = entries.iter().any(|entry| entry.key == "policy");
     let system = entries.iter_mut().find(|entry| entry.key == SYSTEM)?;
-    if is_there {
+    if has_policy {
         let span = Some(system.key_place.span.clone());
         let problem = "says what is compared, and so does `policy`";
         let fix = "write all of them below `policy`: a list of names, or a section [policy.NAME] for each";
@@ -245,21 +280,22 @@ pub(super) fn one_word_for_policy(root: &mut Node) -> Option<ConfigError> {
     None
 }
 
-/// What a file and its overrides say, of a scenario without errors.
+/// Returns the tree of a valid scenario file with its overrides applied and no defaults filled in.
 pub fn stated(text: &str, overrides: &[(String, String)]) -> Node {
-    let mut root = parse_file(text, Layer::File).expect("it was read before");
+    let mut root = parse_file(text, toml_tree::Text::File).expect("the scenario was parsed before");
     let _ = one_word_for_policy(&mut root);
-    for (number, (key, value)) in overrides.iter().enumerate() {
-        let _ = apply(&mut root, number, key, value);
+    for (index, (key, value)) in overrides.iter().enumerate() {
+        let _ = apply(&mut root, index, key, value);
     }
     root
 }
 
 impl Scenario {
-    /// [`Source::parse`] without the optional checks.
+    /// Parses and validates a scenario, like [`ScenarioSource::parse`] without the optional checks.
     ///
     /// # Errors
-    /// All errors at once, in the order of the text; of a text that is not TOML, its syntax errors.
+    /// Returns all errors in source order. If the text is not valid TOML, returns only the syntax
+    /// errors.
     pub fn parse(
         text: &str,
         overrides: &[(String, String)],
@@ -276,15 +312,17 @@ impl Scenario {
         .parse()
     }
 
-    /// Everything that is wrong with a scenario that `reader` has read.
+    /// Takes the errors from `reader`, which has read this scenario, and adds the validation
+    /// errors.
     pub(super) fn errors(&self, reader: &mut SettingsReader<'_>) -> Vec<ConfigError> {
         let mut errors = std::mem::take(&mut reader.errors);
-        let impossible = self.impossible(std::mem::take(&mut reader.invalid));
-        errors.extend(impossible.into_iter().map(|error| reader.locate(error)));
+        let invalid_values = self.validation_errors(std::mem::take(&mut reader.invalid));
+        errors.extend(invalid_values.into_iter().map(|error| reader.locate(error)));
         errors
     }
 
-    /// Missing and wrong values get placeholders.
+    /// Reads a scenario from `root`. Missing and invalid values are recorded in `reader` and
+    /// replaced by placeholders.
     pub(super) fn read(
         reader: &mut SettingsReader<'_>,
         root: &Node,
@@ -307,18 +345,19 @@ impl Scenario {
         let heartbeat_ns = scenario.heartbeat.interval_ns;
         scenario
             .engine
-            .complete([lookahead_ns, scenario.duration_ns, heartbeat_ns]);
+            .complete(lookahead_ns, scenario.duration_ns, heartbeat_ns);
         scenario
     }
 
-    /// A file from which the same scenario is read, except that times of distributions are rounded to nanoseconds.
+    /// Serializes the scenario. Parsing the result gives the same scenario, except that
+    /// distribution parameters are rounded to whole nanoseconds.
     pub fn to_toml(&self) -> String {
-        let behind = self.behind.iter().map(FleetBehind::to_toml);
+        let dependencies = self.behind.iter().map(FleetBehind::to_toml);
         self.sections("", Keys::written(|keys| self.clone().keys(keys)))
-            + &behind.collect::<String>()
+            + &dependencies.collect::<String>()
     }
 
-    /// These settings as sections below a path, which ends with a dot.
+    /// Formats `pairs` as TOML sections under `path`, which is empty or ends with a dot.
     pub(super) fn sections(&self, path: &str, pairs: Vec<(String, Written)>) -> String {
         let (mut top, mut tables) = (String::new(), String::new());
         let line = |(key, value): &(String, Written)| format!("{key} = {value}\n");
@@ -345,7 +384,8 @@ impl Scenario {
         top + &tables
     }
 
-    /// Adds what is special about each system to the settings of its policy, and quotes to names that need them.
+    /// Appends each real proxy's load balancer settings to its policy table, and quotes policy
+    /// names where TOML requires it.
     fn write_systems(&self, policies: &mut [(String, Written)]) {
         for (name, written) in policies {
             if let (Some(system), Written::Table(pairs)) = (self.systems.get(&**name), written) {
@@ -355,12 +395,12 @@ impl Scenario {
         }
     }
 
-    /// Checks a scenario that was built in code.
+    /// Validates a scenario that was built in code.
     ///
     /// # Errors
-    /// All errors at once, without places.
+    /// Returns all errors, without source locations.
     pub fn validate(&self) -> Result<(), Vec<ConfigError>> {
-        let errors = self.impossible(Vec::new());
+        let errors = self.validation_errors(Vec::new());
         if errors.is_empty() {
             Ok(())
         } else {
@@ -368,12 +408,12 @@ impl Scenario {
         }
     }
 
-    /// Errors, except those that depend on the keys in `invalid`.
-    fn impossible(&self, invalid: Vec<String>) -> Vec<ConfigError> {
+    /// Returns the validation errors, skipping checks that depend on the keys in `invalid`.
+    fn validation_errors(&self, invalid: Vec<String>) -> Vec<ConfigError> {
         let count = |group: &ServerGroup| u64::from(group.count);
         let limits = Limits {
             quantum_ns: self.engine.quantum_ns,
-            // The clocks of load balancers tick in nanoseconds.
+            // A load balancer can receive at most one request per nanosecond.
             rate_max: 1e9 * f64::from(self.nodes.count),
             nodes: self.nodes.count,
             servers: self.servers.iter().map(count).sum(),
@@ -384,21 +424,21 @@ impl Scenario {
         };
         let mut checker = Checker::new(invalid, limits);
         let groups = self.all_groups().filter_map(|group| group.name.as_deref());
-        let of_servers = groups.chain(self.zones_with_servers());
-        checker.names_of_servers = of_servers.map(str::to_owned).collect();
+        let server_names = groups.chain(self.zones_with_servers());
+        checker.names_of_servers = server_names.map(str::to_owned).collect();
         let has_node = |(_, count): &&(String, u32)| *count > 0;
-        let of_nodes = self.nodes.by_zone.iter().filter(has_node);
-        checker.names_of_nodes = of_nodes.map(|(zone, _)| zone.clone()).collect();
+        let node_zones = self.nodes.by_zone.iter().filter(has_node);
+        checker.names_of_nodes = node_zones.map(|(zone, _)| zone.clone()).collect();
         self.clone().keys(&mut Keys::Check(&mut checker));
         checker.errors
     }
 
-    /// Checks of several keys.
+    /// Runs the checks that involve several keys.
     fn check(&self, checker: &mut Checker) {
         let message = "cannot be part of a file name; \
                        allowed: 1 to 100 letters, digits, `-`, `_` and `.`, not starting with `.`";
-        let fine = is_name(&self.name) && !self.name.starts_with('.');
-        checker.check(fine, "name", &[], message);
+        let is_valid_name = is_name(&self.name) && !self.name.starts_with('.');
+        checker.check(is_valid_name, "name", &[], message);
         let message = format_args!(
             "nothing would be measured: it must be below the duration; allowed: 0s to below {}",
             format_duration(self.duration_ns)
@@ -416,9 +456,9 @@ impl Scenario {
             format_duration(self.engine.quantum_ns),
             format_duration(window.start)
         );
-        let rests_on = ["warmup", "engine.quantum", "engine.tick", "network"];
-        checker.check(!window.is_empty(), "duration", &rests_on, message);
-        // One replication has no spread.
+        let depends_on = ["warmup", "engine.quantum", "engine.tick", "network"];
+        checker.check(!window.is_empty(), "duration", &depends_on, message);
+        // A confidence interval needs at least two replications.
         let has_spread = self.target.is_empty() || self.replications > 1;
         let message = "is out of range; allowed: a whole number, 2 to 1000000";
         checker.check(has_spread, "replications", &[], message);
@@ -426,12 +466,12 @@ impl Scenario {
             "is out of range; allowed: a whole number, {} (the replications) to 1000000",
             self.replications
         );
-        let fine = (self.replications..=1_000_000).contains(&self.replications_max);
-        checker.check(fine, "replications_max", &["replications"], message);
+        let is_in_range = (self.replications..=1_000_000).contains(&self.replications_max);
+        checker.check(is_in_range, "replications_max", &["replications"], message);
         let longest_ns = self.duration_ns.saturating_add(self.drain_ns);
         let lookahead_ns = lookahead_ns(&self.network, self.nodes_talk());
         self.engine
-            .check(checker, [lookahead_ns, self.duration_ns, longest_ns]);
+            .check(checker, lookahead_ns, self.duration_ns, longest_ns);
         self.check_fleet(checker);
         self.check_policies(checker);
         self.check_sessions(checker);
@@ -445,21 +485,20 @@ impl Scenario {
     fn check_fleet(&self, checker: &mut Checker) {
         let groups = self.servers.len();
         let message = format_args!(
-            "{groups} groups are too many; allowed: {GROUPS_MAX}; \
+            "{groups} groups are too many; allowed: {MAX_GROUPS}; \
              help: servers that are alike are one group: write their `count`"
         );
-        checker.check(groups <= GROUPS_MAX, "servers", &[], message);
+        checker.check(groups <= MAX_GROUPS, "servers", &[], message);
         for (index, group) in self.servers.iter().enumerate() {
             let mut earlier = self.servers[..index].iter();
-            let mut twin = |name| earlier.position(|twin| twin.name.as_ref() == Some(name));
-            let twin = group.name.as_ref().and_then(&mut twin);
+            let duplicate = group.name.as_ref().and_then(|name| earlier.position(|other| other.name.as_ref() == Some(name)));
             let message = format!(
                 "is also the name of servers.{}; \
                  help: a fault must know which group is meant: give each its own name",
-                twin.unwrap_or_default()
+                duplicate.unwrap_or_default()
             );
             checker.check(
-                twin.is_none(),
+                duplicate.is_none(),
                 &format!("servers.{index}.name"),
                 &[],
                 message,
@@ -467,14 +506,14 @@ impl Scenario {
         }
         let message =
             "is nobody: without heartbeats no server makes itself known; help: take it out";
-        let knows_some = self.health.discovery.configured || self.heartbeat.is_on;
-        checker.check(knows_some, "discovery.initial", &["heartbeat"], message);
+        let can_discover_servers = self.health.discovery.configured || self.heartbeat.is_on;
+        checker.check(can_discover_servers, "discovery.initial", &["heartbeat"], message);
         let (servers, nodes) = (checker.limits.servers_ever, self.nodes.count);
         let message = format_args!(
             "are too many; allowed: {SERVERS_MAX} in all groups and add faults together"
         );
         checker.check(servers <= SERVERS_MAX, "servers", &[], message);
-        // Views of 1e9 states take some 30 GB.
+        // A billion server states take about 30 GB.
         let states = servers.saturating_mul(nodes.into());
         let message = format_args!(
             "every node has a view of every server: {states} states; \
@@ -509,16 +548,17 @@ impl Scenario {
                 checker.check(has_keys, "", &["workload"], message);
                 let message = "uses what servers report with heartbeats, and they are off; \
                                help: leave out heartbeat = \"off\"";
-                let is_told = self.heartbeat.is_on || needs.poll_ns.is_some();
-                let hears = is_told || !(needs.heartbeats || needs.notes == Some(Notice::Heartbeats));
-                checker.check(hears, "", &["heartbeat"], message);
+                let gets_reports = self.heartbeat.is_on || needs.poll_ns.is_some();
+                let has_needed_reports = gets_reports || !(needs.heartbeats || needs.notes == Some(Notice::Heartbeats));
+                checker.check(has_needed_reports, "", &["heartbeat"], message);
                 policy.clone().keys(&mut Keys::Check(checker));
                 policy.check(checker);
             });
         }
     }
 
-    /// The measurement window [ns]. It begins and ends with a quantum, as all that is sampled.
+    /// Returns the measurement window in nanoseconds. Both ends are rounded up to a quantum
+    /// boundary, because sampling happens only there.
     pub fn window(&self) -> Range<Nanos> {
         let quantum_ns = self.engine.quantum_ns.max(1);
         let rounded_up = |at_ns: Nanos| at_ns.div_ceil(quantum_ns).saturating_mul(quantum_ns);

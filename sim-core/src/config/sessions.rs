@@ -1,4 +1,5 @@
-//! `workload.sessions` and `[sticky]`: clients that ask again, and load balancers that keep them at their server.
+//! The `workload.sessions` and `[sticky]` tables: clients that send several requests, and session
+//! affinity.
 
 use super::workload::states_tokens;
 use super::{Arrivals, Scenario, WorkloadConfig};
@@ -6,71 +7,84 @@ use crate::base::time::Nanos;
 use crate::document::prelude::*;
 
 settings! {
-    /// Clients that ask again and again. Each request that arrives belongs to one of them by chance.
+    /// Client sessions. Each arriving request belongs to a randomly chosen open session.
     #[derive(Copy)]
     pub struct SessionsConfig {
-        /// Sessions that are open at any time, split among the nodes like their requests. More: each asks less often, and
-        /// load by session spreads better.
+        /// Number of sessions open at any time. They are split among the load balancers in
+        /// proportion to traffic.
         "count" => count: Option<u32> = None, optional(whole(1..=100_000_000).of("sessions")),
             "the clients of closed_loop";
-        /// Mean number of requests of a session; then another one takes its place. More: sessions stay longer, and new
-        /// servers fill more slowly.
+        /// Mean number of requests per session. A new session then replaces it. With long sticky
+        /// sessions, new servers fill slowly.
         "requests" => requests: Option<f64> = None, Or("unlimited", at_least(1.0).of("requests"));
-        /// A session has one key for all its requests, as a chat about one document. false: each request has its own.
+        /// Whether all requests of a session use the same key, as in a chat about one document.
         "keep_key" => keep_key: bool = false, Flag;
-        /// A session is a conversation with a language model: it keeps its key, and its earlier questions and answers come before
-        /// each new question. true: prompts grow, and it matters more where they go.
+        /// Whether a session is an LLM conversation. It keeps its key, and each prompt includes all
+        /// earlier prompts and outputs.
         "history" => history: bool = false, Flag;
     }
 
-    /// What policies hash that route by key.
+    /// The input of hash-based policies.
     #[derive(Copy, Eq)]
     pub enum HashOn {
-        /// The user: address or cookie.
+        /// The client's identity, such as its address or a cookie.
         "session" => Session;
-        /// What is asked for: URL or prompt.
+        /// The requested item, such as a URL or a prompt.
         "key" => Key;
     }
 
-    /// Load balancers send the requests of a session to the server that had the last one. This goes before priorities, zones and
-    /// the policy, which selects for new sessions, and where that server is not available; the session then stays with the
-    /// new one.
+    /// Session affinity: each request goes to the server that handled the previous request of its
+    /// session.
+    ///
+    /// Affinity takes precedence over priorities, zones and the policy. The policy selects a server
+    /// for a new session or when the session's server is unavailable, and the session then stays
+    /// there.
     #[derive(Copy, Eq)]
     pub struct StickyConfig {
-        /// Who remembers the server. cookie: the client, and tells any node. table: each node for itself, until it crashes.
+        /// Where the session's server is stored. `cookie`: in the client, so every load balancer
+        /// sees it. `table`: in each load balancer, until it crashes.
         "by" => by: StickyBy = StickyBy::Cookie, OneOf, "required";
-        /// Forgotten so long after the last request. Shorter: sessions spread anew more often.
+        /// Time after a session's last request at which its affinity expires.
         "idle" => idle_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
-        /// Forgotten so long after the server was selected. Shorter: sessions spread anew more often.
+        /// Time after the server was selected at which the affinity expires.
         "life" => life_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
-        /// The server has no free slot, as far as the node knows. wait: the request goes there all the same. move: the
-        /// policy selects.
+        /// What to do when the session's server appears to be at capacity. `wait`: send the request
+        /// there anyway. `move`: let the policy select a server.
         "when_full" => when_full: WhenFull = WhenFull::Wait, OneOf;
-        /// A server that drains keeps its sessions (stay), or they move.
+        /// Whether sessions `stay` on a draining server or `move` to another.
         "draining" => draining: WhenDraining = WhenDraining::Stay, OneOf;
     }
 
+    /// Where the server of a sticky session is stored.
     #[derive(Copy, Eq)]
     pub enum StickyBy {
+        /// In a cookie that the client sends to any load balancer.
         "cookie" => Cookie;
+        /// In a separate table in each load balancer.
         "table" => Table;
     }
 
+    /// What happens to a sticky session whose server is at capacity.
     #[derive(Copy, Eq)]
     pub enum WhenFull {
+        /// The request goes to that server anyway.
         "wait" => Wait;
+        /// The policy selects a server.
         "move" => Move;
     }
 
+    /// What happens to a sticky session whose server is draining.
     #[derive(Copy, Eq)]
     pub enum WhenDraining {
+        /// The session keeps using that server.
         "stay" => Stay;
+        /// The policy selects another server.
         "move" => Move;
     }
 }
 
 impl Scenario {
-    /// Sessions that are open at any time.
+    /// Returns the number of sessions that are open at any time.
     pub fn session_count(&self) -> f64 {
         let WorkloadConfig {
             sessions,
@@ -88,7 +102,7 @@ impl Scenario {
         })
     }
 
-    /// Those that have sent so many requests.
+    /// Returns the expected number of distinct sessions in a run with this many requests.
     pub fn sessions_of(&self, requests: u64) -> f64 {
         let mean = self
             .workload
@@ -108,39 +122,39 @@ impl Scenario {
             requests,
         }) = sessions
         {
-            let is_open = *arrivals != Arrivals::Nothing;
+            let is_open_loop = *arrivals != Arrivals::Nothing;
             let message = "is missing: how many sessions are open at any time? \
                            help: write sessions = { count = 10000 }";
             checker.check(
-                count.is_some() || !is_open,
+                count.is_some() || !is_open_loop,
                 "workload.sessions.count",
                 &[],
                 message,
             );
             let message = "each client of closed_loop is a session; help: leave it out";
             checker.check(
-                count.is_none() || is_open,
+                count.is_none() || is_open_loop,
                 "workload.sessions.count",
                 &[],
                 message,
             );
             let message = "is of questions and answers, and nobody says how long they are; \
                            help: add tokens = { prompt = 500, output = 200 } to [workload], or leave it out";
-            let fine = !history || self.workload.tokens.is_some();
-            checker.check(fine, "workload.sessions.history", &["workload"], message);
+            let is_valid = !history || self.workload.tokens.is_some();
+            checker.check(is_valid, "workload.sessions.history", &["workload"], message);
             let message =
                 "adds what was said to prompts, and those of the trace have it; help: leave it out";
-            let fine = !history || !states_tokens(arrivals);
+            let is_valid = !history || !states_tokens(arrivals);
             checker.check(
-                fine,
+                is_valid,
                 "workload.sessions.history",
                 &["workload.arrivals"],
                 message,
             );
             let message = "is missing: conversations that never end outgrow any memory; \
                            help: write requests = 5, the mean number of questions";
-            let fine = !history || requests.is_some();
-            checker.check(fine, "workload.sessions.requests", &["workload"], message);
+            let is_valid = !history || requests.is_some();
+            checker.check(is_valid, "workload.sessions.requests", &["workload"], message);
             let message = "requests have no keys that a session could keep; \
                            help: add keys.uniform = { count = 10000 } to [workload]";
             let has_keys = !keep_key || self.workload.asks_for_keys();
@@ -154,8 +168,8 @@ impl Scenario {
         let has_sessions = sessions.is_some();
         let message = "hashes sessions, and there are none; \
                        help: add sessions = { count = 10000 } to [workload]";
-        let fine = has_sessions || self.workload.hash_on == HashOn::Key;
-        checker.check(fine, "workload.hash_on", &[], message);
+        let is_valid = has_sessions || self.workload.hash_on == HashOn::Key;
+        checker.check(is_valid, "workload.hash_on", &[], message);
         let message = "keeps sessions at their server, and there are none; \
                        help: add sessions = { count = 10000 } to [workload]";
         checker.check(

@@ -1,43 +1,46 @@
-//! `[subset]` and `[priorities]`: which servers a load balancer uses.
+//! The `[subset]` and `[priorities]` tables, which restrict the servers that a load balancer uses.
 
 use super::Scenario;
 use crate::document::prelude::*;
 
 settings! {
-    /// Which servers a load balancer knows.
+    /// How each load balancer picks the subset of servers that it connects to.
     #[derive(Copy, Eq)]
     pub enum SubsetConfig {
+        /// A random subset.
         "random" => Random {
-            /// Each node knows this many servers, drawn anew whenever servers come or go. Fewer: fewer connections,
-            /// less even; each node sees more of its servers.
+            /// Number of servers that each load balancer uses, drawn again whenever servers join or
+            /// leave. Smaller subsets need fewer connections but spread load less evenly.
             "size" => size: u32 = 20, count(1..).of("servers"), "required";
         };
+        /// Rendezvous hashing, as in gRFC A68.
         "rendezvous" => Rendezvous {
-            /// Each node knows the servers that suit it best by a hash (gRPC A68): changes move little. Fewer: fewer
-            /// connections, less even.
+            /// Number of servers that each load balancer uses, chosen by rendezvous hashing (gRPC
+            /// A68). Subsets change little when servers join or leave.
             "size" => size: u32 = 20, count(1..).of("servers"), "required";
         };
+        /// Finagle's deterministic aperture.
         "deterministic_aperture" => DeterministicAperture {
-            /// Each node knows a slice of a circle of the servers with at least so many in it (Finagle): connections
-            /// are even. Fewer: fewer connections.
+            /// Minimum number of servers in each load balancer's slice of the server ring, as in
+            /// Finagle. Connections are spread evenly.
             "aperture" => aperture: u32 = 12, count(1..).of("servers");
         };
     }
 
-    /// How priority levels share the requests; see [`crate::policy::view::sets`].
+    /// How traffic is split among priority levels. See [`crate::policy::view::sets`].
     #[derive(Copy)]
     pub struct PrioritiesConfig {
-        /// A tier takes its whole load while this many times its healthy servers are all of them (Envoy). Higher: load
-        /// stays in the first tier for longer.
+        /// Overprovisioning factor, as in Envoy. A priority level keeps all of its traffic while
+        /// its healthy fraction times this factor is at least 1.
         "overprovisioning" => overprovisioning: f64 = 1.4, at_least(1.0).to(100.0);
-        /// With a smaller share of healthy servers, and no other tier well enough, a tier uses all its servers. 0:
-        /// never. Higher: sooner.
+        /// Healthy fraction below which a priority level uses all of its servers, if the other
+        /// levels cannot take the traffic. 0 disables this.
         "panic" => panic: f64 = 0.5, at_least(0.0).to(1.0);
     }
 }
 
 impl SubsetConfig {
-    /// Servers that a load balancer knows, at least.
+    /// Returns the minimum number of servers in a subset.
     pub const fn size(self) -> u32 {
         let (Self::Random { size }
         | Self::Rendezvous { size }
@@ -47,6 +50,7 @@ impl SubsetConfig {
 }
 
 impl Scenario {
+    /// Returns whether any server has a priority other than 0.
     pub fn has_tiers(&self) -> bool {
         self.all_groups().any(|group| group.priority > 0)
     }

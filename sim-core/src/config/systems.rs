@@ -1,7 +1,11 @@
-//! `policy = "haproxy"` means all that a real system does, not only how it selects a server.
+//! Load balancer settings of policies that model a real proxy.
 //!
-//! Its defaults lie below the keys of the file, and those of `[policy.haproxy]` above them. What lbsim's own load
-//! balancers do besides is not for it: no server reports to a real proxy, and proxies tell each other nothing.
+//! `policy = "haproxy"` selects more than a balancing algorithm: it also brings HAProxy's defaults
+//! for health checks, retries and zones. Settings apply in increasing order of precedence: the
+//! proxy's defaults, the file's top-level keys, and the keys in `[policy.haproxy]`.
+//!
+//! Heartbeats and gossip never apply to a real proxy, because servers do not report to it and its
+//! instances share no state.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,36 +21,41 @@ use crate::document::prelude::*;
 use crate::policy::view::sets::ZoneRule;
 
 settings! {
-    /// What one kind of load balancer does with requests and servers besides selecting one: `[policy.haproxy]` may hold it beside
-    /// the keys of the policy.
+    /// The settings of a load balancer apart from server selection. A table such as
+    /// `[policy.haproxy]` can set them next to the policy's parameters.
     pub struct Balancer {
+        /// Service discovery, health checks and circuit breakers.
         health: HealthConfig = HealthConfig::default();
+        /// Timeouts, retries and hedging.
         "workload" => attempts: Attempts = Attempts::default(), Table;
+        /// Which zones requests are sent to.
         "zones" => zones: ZoneRule = ZoneRule::All, OneOf;
         /// Whether servers send it heartbeats.
         has_reports: bool = false, no_keys;
     }
 }
 
+/// The top-level keys of [`Balancer`], which can differ between policies.
 pub static OF_BALANCERS: LazyLock<Vec<&'static str>> = LazyLock::new(keys_of::<Balancer>);
 
 /// Keys that are the same for all policies of a scenario.
 pub static FOR_ALL: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let mut of_clients = keys_of::<WorkloadConfig>();
-    of_clients.retain(|key| !keys_of::<Attempts>().contains(key));
-    let of_clients = of_clients.into_iter().map(|key| format!("workload.{key}"));
+    let mut client_keys = keys_of::<WorkloadConfig>();
+    client_keys.retain(|key| !keys_of::<Attempts>().contains(key));
+    let client_keys = client_keys.into_iter().map(|key| format!("workload.{key}"));
     let others = keys_of::<Scenario>()
         .into_iter()
         .filter(|key| !OF_BALANCERS.contains(key));
     others
         .filter(|key| *key != "policy")
         .map(str::to_owned)
-        .chain(of_clients)
+        .chain(client_keys)
         .collect()
 });
 
-/// Keys that real systems do not read: reports of servers, of which they get none, and what is about policies.
-static NOT_OF_SYSTEMS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+/// Keys that are ignored when a real proxy's settings are read: those about load reports, which it
+/// does not get, and those that refer to policies.
+static KEYS_IGNORED_BY_PROXIES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
         keys_of::<Reports>(),
         vec!["heartbeat", "gossip", "policy", "expect", "objective"],
@@ -55,13 +64,14 @@ static NOT_OF_SYSTEMS: LazyLock<Vec<&str>> = LazyLock::new(|| {
 });
 
 impl Scenario {
-    /// That of a policy: a real system has its own rules, all others those of the scenario.
+    /// Returns the load balancer settings of the policy at index `policy`. A real proxy has its
+    /// own, and other policies use the scenario's.
     pub fn balancer(&self, policy: usize) -> Balancer {
-        let own = self.systems.get(self.policies[policy].name()).cloned();
-        own.unwrap_or_else(|| self.usual_balancer())
+        let system = self.systems.get(self.policies[policy].name()).cloned();
+        system.unwrap_or_else(|| self.default_balancer())
     }
 
-    fn usual_balancer(&self) -> Balancer {
+    fn default_balancer(&self) -> Balancer {
         Balancer {
             health: self.health.clone(),
             attempts: self.workload.attempts.clone(),
@@ -70,7 +80,8 @@ impl Scenario {
         }
     }
 
-    /// The scenario as a policy lives in it: what its load balancers do is what the scenario says.
+    /// Returns the scenario with the load balancer settings of the policy at index `policy`
+    /// applied.
     pub fn under(&self, policy: usize) -> Cow<'_, Self> {
         let Some(system) = self.systems.get(self.policies[policy].name()) else {
             return Cow::Borrowed(self);
@@ -101,20 +112,21 @@ impl Scenario {
         })
     }
 
-    /// The scenario with one of its policies.
+    /// Returns a copy with only the policy at index `policy` and without `[expect]` bounds.
     #[must_use]
     pub fn alone(&self, policy: usize) -> Self {
         let policy = self.policies[policy].clone();
-        let mut alone = Self {
+        let mut scenario = Self {
             expect: Vec::new(),
             ..self.clone()
         };
-        alone.systems.retain(|name, _| *name == policy.name());
-        alone.policies = vec![policy];
-        alone
+        scenario.systems.retain(|name, _| *name == policy.name());
+        scenario.policies = vec![policy];
+        scenario
     }
 
-    /// The same without a name: equal for policies that do the same.
+    /// Returns a copy with only the policy at index `policy`, its settings applied and its name
+    /// removed. Policies that behave identically give equal results.
     #[must_use]
     pub fn nameless(&self, policy: usize) -> Self {
         let policies = vec![self.policies[policy].plain().clone()];
@@ -127,56 +139,60 @@ impl Scenario {
         }
     }
 
-    /// Policies that `other` has too become as they are there.
+    /// Replaces each policy with the one of the same name in `other`, and copies the proxy settings
+    /// of `other`.
     pub fn adopt(&mut self, other: Self) {
         for given in other.policies {
-            if let Some(own) = self
+            if let Some(policy) = self
                 .policies
                 .iter_mut()
-                .find(|own| own.name() == given.name())
+                .find(|policy| policy.name() == given.name())
             {
-                *own = given;
+                *policy = given;
             }
         }
         self.systems.extend(other.systems);
     }
 }
 
-/// Everything that is wrong with a scenario that `reader` has read from `root`, under any of its policies.
+/// Reads the settings of each real proxy into `scenario`, and returns the scenario's errors under
+/// all of its policies. `reader` must have read `scenario` from `root`.
 pub fn errors(
     scenario: &mut Scenario,
     root: &Node,
     reader: &mut SettingsReader<'_>,
 ) -> Vec<ConfigError> {
-    let mut of_all = scenario.errors(reader);
+    let mut shared_errors = scenario.errors(reader);
     let mut errors = read(scenario, root, reader);
     if scenario.systems.len() == scenario.policies.len() {
-        // What the file leaves out may be in the defaults of each system.
-        of_all.retain(|error| is_below(&error.key, &NOT_OF_SYSTEMS) || errors.contains(error));
+        // Every policy is a real proxy, whose defaults may supply what the file omits.
+        shared_errors.retain(|error| is_below(&error.key, &KEYS_IGNORED_BY_PROXIES) || errors.contains(error));
     }
-    errors.retain(|error| !of_all.contains(error));
-    errors.append(&mut of_all);
+    errors.retain(|error| !shared_errors.contains(error));
+    errors.append(&mut shared_errors);
     errors
 }
 
+/// Returns whether the first segment of the dotted `key` is one of `tables`.
 pub fn is_below(key: &str, tables: &[&str]) -> bool {
     key.split('.')
         .next()
         .is_some_and(|first| tables.contains(&first))
 }
 
-/// Reads how each real system among the policies of `scenario` is set, and returns everything that is wrong with it.
-fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<ConfigError> {
+/// Reads the settings of each real proxy among the policies of `scenario`, and returns their
+/// errors.
+fn read(scenario: &mut Scenario, root: &Node, file_reader: &SettingsReader<'_>) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     for policy in &scenario.policies {
         let Some((system, variant)) = policy.system() else {
             continue;
         };
         let name = policy.name();
-        let own = root.get("policy").and_then(|policies| policies.get(name));
-        let mut tree = surroundings(scenario);
-        let has = |key| root.has(key) || own.is_some_and(|own| own.has(key));
-        // Istio's rule between zones acts only with outlier detection.
+        let policy_table = root.get("policy").and_then(|policies| policies.get(name));
+        let mut tree = base_settings(scenario);
+        let has = |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
+        // Istio's locality failover works only with outlier detection.
         let has_zones =
             has("outlier_ejection") && !scenario.zone_names().is_empty() && !scenario.has_tiers();
         lay(&mut tree, &system.tree(variant), &|key| {
@@ -185,14 +201,14 @@ fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<C
         if tree.has("health_checks") || has("health_checks") {
             lay(&mut tree, &system.checks(), &|_| true);
         }
-        lay(&mut tree, root, &|key| !NOT_OF_SYSTEMS.contains(&key));
-        if let Some(own) = own {
-            lay(&mut tree, own, &|key| OF_BALANCERS.contains(&key));
+        lay(&mut tree, root, &|key| !KEYS_IGNORED_BY_PROXIES.contains(&key));
+        if let Some(policy_table) = policy_table {
+            lay(&mut tree, policy_table, &|key| OF_BALANCERS.contains(&key));
         }
-        let mut reader = all.again();
-        let found = Scenario::read(&mut reader, &tree, &[]);
-        for mut error in found.errors(&mut reader) {
-            if own.is_some_and(|own| own.has(&error.key)) {
+        let mut reader = file_reader.again();
+        let resolved = Scenario::read(&mut reader, &tree, &[]);
+        for mut error in resolved.errors(&mut reader) {
+            if policy_table.is_some_and(|policy_table| policy_table.has(&error.key)) {
                 error.key = format!("policy.{name}.{}", error.key);
             } else if error.fix.is_none()
                 && is_below(&error.key, &OF_BALANCERS)
@@ -202,34 +218,35 @@ fn read(scenario: &mut Scenario, root: &Node, all: &SettingsReader<'_>) -> Vec<C
             }
             errors.push(error);
         }
-        let entries = own
-            .and_then(|own| own.get("workload"))
+        let entries = policy_table
+            .and_then(|policy_table| policy_table.get("workload"))
             .map_or(&[][..], Node::entries);
-        let is_of_clients = |entry: &&Entry| FOR_ALL.contains(&format!("workload.{}", entry.key));
-        for Entry { key, node, .. } in entries.iter().filter(is_of_clients) {
+        let is_client_key = |entry: &&Entry| FOR_ALL.contains(&format!("workload.{}", entry.key));
+        for Entry { key, node, .. } in entries.iter().filter(is_client_key) {
             let path = join(&format!("policy.{name}.workload"), key);
             let problem = "is the same for all policies";
             let error = reader.refuse_at(&path, Some(&node.place), problem);
             error.fix = Some("write it below [workload]".to_owned());
             errors.append(&mut reader.errors);
         }
-        scenario.systems.insert(name, found.usual_balancer());
+        scenario.systems.insert(name, resolved.default_balancer());
     }
     errors
 }
 
-/// What is the same for all policies, and that there are no heartbeats.
-fn surroundings(scenario: &Scenario) -> Node {
+/// Returns the base settings of every real proxy: the scenario's time steps and no heartbeats.
+fn base_settings(scenario: &Scenario) -> Node {
     let engine = Written::Table(Keys::written(|keys| scenario.engine.clone().keys(keys)));
     Node::built_in(&format!("heartbeat = \"off\"\nengine = {engine}\n"))
 }
 
-/// Lays those entries of a table over another one. Tables are joined, other values replaced.
-pub fn lay(under: &mut Node, over: &Node, is_laid: &dyn Fn(&str) -> bool) {
-    let (Value::Table(entries), Value::Table(new)) = (&mut under.value, &over.value) else {
-        return under.clone_from(over);
+/// Merges the entries of `overlay` whose top-level key passes `include` into `base`. Tables are
+/// merged recursively, and other values are replaced.
+pub fn lay(base: &mut Node, overlay: &Node, include: &dyn Fn(&str) -> bool) {
+    let (Value::Table(entries), Value::Table(new)) = (&mut base.value, &overlay.value) else {
+        return base.clone_from(overlay);
     };
-    for entry in new.iter().filter(|entry| is_laid(&entry.key)) {
+    for entry in new.iter().filter(|entry| include(&entry.key)) {
         match entries.iter_mut().find(|known| known.key == entry.key) {
             Some(known) => {
                 lay(&mut known.node, &entry.node, &|_| true);
@@ -238,5 +255,5 @@ pub fn lay(under: &mut Node, over: &Node, is_laid: &dyn Fn(&str) -> bool) {
             None => entries.push(entry.clone()),
         }
     }
-    under.place = over.place.clone();
+    base.place = overlay.place.clone();
 }

@@ -1,4 +1,5 @@
-//! Which servers or load balancers a fault hits: ids, a group, or a random share.
+//! Selects the servers or load balancers that a fault affects: by ID range, by name, or as a random
+//! percentage.
 
 use std::ops::Range;
 
@@ -7,27 +8,32 @@ use super::zones::ranges;
 use crate::base::rng::{Purpose, below, stream};
 use crate::document::prelude::*;
 
+/// The servers or load balancers that a fault affects.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Targets {
+    /// A half-open range of IDs.
     Ids(Range<u32>),
     /// The servers of the group or zone with this name.
     Group(String),
-    /// The load balancers of the zone with this name.
+    /// The load balancers in the zone with this name.
     NodesIn(String),
-    /// A random share of those at the start, in `(0, 100]`, at least one; the same in every replication.
+    /// A random percentage, in `(0, 100]`, of the initial servers or load balancers. It selects at
+    /// least one, and the same ones in every replication.
     Percent(f64),
 }
 
 impl Targets {
-    /// Ascending ranges of ids with gaps between them. `number` is the index of the fault, `total` the number of
-    /// servers or load balancers at the start.
-    pub(super) fn ids(&self, scenario: &Scenario, number: usize, total: u32) -> Vec<Range<u32>> {
+    /// Resolves the selection to ascending ranges of IDs.
+    ///
+    /// `fault_index` picks the random stream for a percentage. `total` is the initial number of
+    /// servers or load balancers.
+    pub(super) fn ids(&self, scenario: &Scenario, fault_index: usize, total: u32) -> Vec<Range<u32>> {
         match self {
             Self::Ids(ids) => vec![ids.clone()],
             Self::Group(name) if let named @ [_, ..] = &group(scenario, name)[..] => named.to_vec(),
             Self::Group(name) => in_zone(scenario.server_zones().into_iter(), name),
             Self::NodesIn(name) => in_zone(scenario.node_zones().into_iter(), name),
-            Self::Percent(percent) => draw(scenario.seed, number, percent / 100.0, total),
+            Self::Percent(percent) => draw(scenario.seed, fault_index, percent / 100.0, total),
         }
     }
 }
@@ -50,8 +56,8 @@ fn in_zone<'a>(zones: impl Iterator<Item = &'a str>, name: &str) -> Vec<Range<u3
     )
 }
 
-/// A random `share` of `0..total`, at least one id.
-fn draw(seed: u64, number: usize, share: f64, total: u32) -> Vec<Range<u32>> {
+/// Draws a random `share` of the IDs `0..total`, and at least one.
+fn draw(seed: u64, fault_index: usize, share: f64, total: u32) -> Vec<Range<u32>> {
     if total == 0 {
         return Vec::new();
     }
@@ -62,7 +68,7 @@ fn draw(seed: u64, number: usize, share: f64, total: u32) -> Vec<Range<u32>> {
             end: total,
         }];
     }
-    let mut stream = stream(seed, 0, Purpose::FaultTargets, number as u32);
+    let mut stream = stream(seed, 0, Purpose::FaultTargets, fault_index as u32);
     // Floyd's algorithm (Bentley and Floyd 1987): `count` distinct ids in as many draws.
     let mut drawn = std::collections::BTreeSet::new();
     for last in total - count..total {
@@ -74,15 +80,28 @@ fn draw(seed: u64, number: usize, share: f64, total: u32) -> Vec<Range<u32>> {
     ranges(drawn.into_iter())
 }
 
-/// Unit and range in the list of keys.
-pub(super) struct Whom(&'static str, &'static str);
+/// The value type of a fault's `servers` or `nodes` key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selector {
+    Servers,
+    Nodes,
+}
 
-pub(super) const SERVERS: Whom = Whom("servers", "0..5 (5 excluded), 10%, a group or a zone");
-pub(super) const NODES: Whom = Whom("nodes", "0..5 (5 excluded), 10% or a zone");
+pub(super) const SERVERS: Selector = Selector::Servers;
+pub(super) const NODES: Selector = Selector::Nodes;
 
-impl Kind<Targets> for Whom {
+impl Selector {
+    const fn noun(self) -> &'static str {
+        match self {
+            Self::Servers => "servers",
+            Self::Nodes => "nodes",
+        }
+    }
+}
+
+impl Kind<Targets> for Selector {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Targets> {
-        let named = if self.0 == "servers" {
+        let named = if *self == Self::Servers {
             Targets::Group
         } else {
             Targets::NodesIn
@@ -93,7 +112,7 @@ impl Kind<Targets> for Whom {
             None
         };
         if targets.is_none() {
-            let group = if self.0 == "servers" {
+            let group = if *self == Self::Servers {
                 "a group or "
             } else {
                 ""
@@ -102,7 +121,7 @@ impl Kind<Targets> for Whom {
                 "ids from the first to before the last, \"0..5\", a share, \"10%\", or the name of \
                  {group}a zone"
             );
-            refuse_ids(reader, item, self.0, &allowed);
+            refuse_ids(reader, item, self.noun(), &allowed);
         }
         targets
     }
@@ -116,9 +135,9 @@ impl Kind<Targets> for Whom {
     }
 
     fn check(&self, targets: &mut Targets, checker: &mut Checker) {
-        let (total, counts) = match self.0 {
-            "servers" => (checker.limits.servers_ever, &SERVER_COUNTS[..]),
-            _ => (checker.limits.nodes.into(), &["nodes.count"][..]),
+        let (total, counts) = match self {
+            Self::Servers => (checker.limits.servers_ever, &SERVER_COUNTS[..]),
+            Self::Nodes => (checker.limits.nodes.into(), &["nodes.count"][..]),
         };
         match targets {
             Targets::Ids(ids) => {
@@ -126,7 +145,7 @@ impl Kind<Targets> for Whom {
                 checker.check(ids.start < ids.end, "", &[], message);
                 let message = format!(
                     "there are no such {}; allowed: ids within 0..{total}",
-                    self.0
+                    self.noun()
                 );
                 checker.check(u64::from(ids.end) <= total, "", counts, message);
             }
@@ -135,53 +154,57 @@ impl Kind<Targets> for Whom {
                 let message = "is out of range; allowed: above 0 %, to 100 %";
                 checker.check(is_share, "", &[], message);
             }
-            Targets::Group(name) => {
-                let known = checker.names_of_servers.clone();
-                let otherwise = format!("give a group name = \"{name}\", or write ids");
-                check_name(name, "group", &known, &otherwise, checker);
-            }
-            Targets::NodesIn(name) => {
-                let (known, otherwise) =
-                    (checker.names_of_nodes.clone(), "give nodes.count by zone");
-                check_name(name, "zone", &known, otherwise, checker);
-            }
+            Targets::Group(name) => self.check_name(name, checker),
+            Targets::NodesIn(name) => NODES.check_name(name, checker),
         }
     }
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
         let meaning = if key.meaning.is_empty() {
-            "What it hits."
+            "Targets of the fault."
         } else {
             key.meaning
         };
         keys.push(Key {
-            unit: self.0,
-            range: self.1,
+            unit: self.noun(),
+            range: match self {
+                Self::Servers => "0..5 (5 excluded), 10%, a group or a zone",
+                Self::Nodes => "0..5 (5 excluded), 10% or a zone",
+            },
             meaning,
             ..key
         });
     }
 }
 
-/// `what` is a group or a zone.
-fn check_name(name: &str, what: &str, known: &[String], otherwise: &str, checker: &mut Checker) {
-    let known: Vec<&str> = known.iter().map(String::as_str).collect();
-    let allowed = match (&known[..], what) {
-        ([], "group") => "no [[servers]] group has a name".to_owned(),
-        ([], _) => "ids, \"0..2\", or a share, \"10%\"".to_owned(),
-        (known, _) => known.join(", "),
-    };
-    let help = did_you_mean(name, &known).unwrap_or_else(|| otherwise.to_owned());
-    let message = format!("there is no {what} of this name; allowed: {allowed}; help: {help}");
-    checker.check(
-        known.contains(&name),
-        "",
-        &["servers", "nodes.count"],
-        message,
-    );
+impl Selector {
+/// Checks that `name` is a group or zone that contains this kind of target.
+fn check_name(self, name: &str, checker: &mut Checker) {
+let (known, noun, allowed_without_names, fallback_help) = match self {
+    Self::Servers => (
+        &checker.names_of_servers,
+        "group",
+        "no [[servers]] group has a name",
+        format!("give a group name = \"{name}\", or write ids"),
+    ),
+    Self::Nodes => (
+        &checker.names_of_nodes,
+        "zone",
+        "ids, \"0..2\", or a share, \"10%\"",
+        "give nodes.count by zone".to_owned(),
+    ),
+};
+let known: Vec<&str> = known.iter().map(String::as_str).collect();
+let allowed = if known.is_empty() { allowed_without_names.to_owned() } else { known.join(", ") };
+let message = ErrorMessage::new(format!("there is no {noun} of this name"))
+    .allowed(allowed)
+    .help(did_you_mean(name, &known).unwrap_or(fallback_help));
+let is_known = known.contains(&name);
+checker.check(is_known, "", &["servers", "nodes.count"], message);
+}
 }
 
-/// `named` makes a target of a name.
+/// Parses a percentage, a name or an ID range. `named` wraps a name in the right variant.
 fn parse(text: &str, named: fn(String) -> Targets) -> Option<Targets> {
     if let Some(number) = text.strip_suffix('%') {
         let percent: f64 = number.trim().parse().ok()?;
@@ -204,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_rounded_distinct_and_of_the_seed() {
+    fn random_share_is_rounded_distinct_and_determined_by_the_seed() {
         for (share, total, expected) in [
             (0.1, 100, 10),
             (0.01, 50, 1),
@@ -233,17 +256,17 @@ mod tests {
         );
     }
 
-    /// Every id is drawn as often as any other: chi-square over 20 ids at 4 000 draws of 5;
-    /// the bound is the 1 - 1e-6 quantile at 19 degrees of freedom.
+    /// Chi-square test over 20 IDs with 4,000 draws of 5. The bound is the 1 - 1e-6 quantile at 19
+    /// degrees of freedom.
     #[test]
-    fn a_share_favours_nobody() {
+    fn random_share_is_uniform() {
         let mut counts = [0_u32; 20];
         for seed in 0..4_000 {
             for id in draw(seed, 0, 0.25, 20).into_iter().flatten() {
                 counts[id as usize] += 1;
             }
         }
-        // Each is in a sample with chance 1/4, so the variance is 3/4 of the mean.
+        // Each ID is in a sample with probability 1/4, so the variance is 3/4 of the mean.
         let chi: f64 = counts
             .iter()
             .map(|&n| (f64::from(n) - 1_000.0).powi(2) / (1_000.0 * 0.75))

@@ -1,4 +1,5 @@
-//! `[servers.N.tokens]` and `workload.tokens`: servers of a language model, whose time follows from the tokens.
+//! The `[servers.N.tokens]` and `workload.tokens` tables: LLM servers, whose service time depends
+//! on token counts.
 
 use super::{Avoid, Conduct, OnNoServer, RequestKind, Scenario, ServerGroup, WorkloadConfig};
 use crate::document::prelude::*;
@@ -8,51 +9,59 @@ use crate::model::key_parts::{KeyParts, KeysConfig, PromptKind, RecordedPrompt};
 use crate::policy::view::sets::ZoneRule;
 
 settings! {
-    /// A server of a language model, such as vLLM. It reads one prompt at a time, as far as it does not remember it, and
-    /// meanwhile writes nothing, unless it reads in chunks. Then all requests in service get a token in each step. `capacity` is the most requests in
-    /// service (vLLM: max_num_seqs), and memory.size how many tokens fit into the GPU.
+    /// An LLM inference server such as vLLM.
+    ///
+    /// It prefills one prompt at a time, skipping any cached prefix. Decoding pauses during a
+    /// prefill unless `chunk` is set. Each decode step generates one token for every request in
+    /// service. The group's `capacity` is the batch size (`max_num_seqs` in vLLM), and
+    /// `memory.size` is the size of the GPU's KV cache in tokens.
     #[derive(Copy)]
     pub struct TokensConfig {
-        /// Prompt tokens that an idle server reads in a time. Higher: first tokens come sooner, and more requests are served.
+        /// Prefill throughput of an idle server, in prompt tokens.
         "prefill" => prefill_per_s: f64 = 15_928.0, Rate("tokens", "tokens/time", "1/s to 1e9/s", at_least(1.0).to(1e9)), "required";
-        /// A decoding step, however many requests share it. Shorter: answers come sooner.
+        /// Base duration of a decode step, regardless of the batch size.
         "step" => step_ns: f64 = 15.5e6, POSITIVE_TIME, "required";
-        /// What a step takes longer for each thousand tokens that its requests have in memory. Shorter: long prompts cost less.
+        /// Extra duration of a decode step per 1,000 tokens that the batch holds in the KV cache.
         "context" => context_ns: f64 = 40e3, TIME;
-        /// Answers get a token whenever so many prompt tokens have been read, as with vLLM's max_num_batched_tokens. Lower: shorter gaps
-        /// between tokens, and later first ones.
+        /// Chunked prefill: one decode step runs after this many prompt tokens
+        /// (`max_num_batched_tokens` in vLLM). Smaller chunks shorten the gaps between tokens but
+        /// delay first tokens.
         "chunk" => chunk: Option<u32> = None, Or("whole", count(1..).of("tokens"));
+        /// A second KV cache in main memory.
         "offload" => offload: Option<Offload> = None, optional(Table);
     }
 
-    /// A KV cache in main memory, as with LMCache or vLLM's --kv-offloading-size. It has a copy of each prompt that the server reads.
+    /// A KV cache in main memory, as with LMCache or vLLM's `--kv-offloading-size`. It keeps a copy
+    /// of each prompt that the server prefills.
     #[derive(Copy)]
     pub struct Offload {
-        /// Tokens that fit into main memory. More: fewer prompts are read again.
+        /// Number of tokens that the cache in main memory holds.
         "size" => size: u64 = 1_000_000, whole(1..).of("tokens"), "required";
-        /// Tokens that come back into the GPU in a time: the bandwidth over the bytes of a token. Higher: sooner first tokens.
+        /// Rate at which cached tokens are loaded into the GPU: the bandwidth divided by the bytes
+        /// per token.
         "load" => load_per_s: f64 = 200_000.0, Rate("tokens", "tokens/time", "1/s to 1e9/s", at_least(1.0).to(1e9)), "required";
     }
 
-    /// Lengths of prompts and answers.
+    /// Prompt and output lengths.
     #[derive(Copy)]
     pub struct TokenCounts {
-        /// Tokens of a prompt that no other request has, after the workload.keys.parts. More: longer waits for the first token.
+        /// Mean number of prompt tokens that are unique to the request. They follow the shared
+        /// prefix from `workload.keys.parts`.
         "prompt" => prompt: u32 = 500, whole(..=10_000_000).of("tokens"), "required";
-        /// Tokens of an answer. More: requests stay longer, and fewer are served.
+        /// Mean number of output tokens.
         "output" => output: u32 = 200, whole(1..=10_000_000).of("tokens"), "required";
-        /// Coefficient of variation of both, log-normal. Higher: a few very long ones.
+        /// Coefficient of variation of both lengths, which are log-normal. 0 makes them constant.
         "cv" => cv: f64 = 0.0, at_least(0.0).to(100.0), "0";
     }
 }
 
 impl TokenCounts {
-    /// The mean lengths of these.
+    /// Returns the mean prompt and output lengths of `prompts`.
     pub fn mean_of(prompts: &[RecordedPrompt]) -> Self {
-        let [prompt, output] = [0, 1].map(|which| {
+        let [prompt, output] = [0, 1].map(|index| {
             let sum: u64 = prompts
                 .iter()
-                .map(|prompt| u64::from(prompt.tokens[which]))
+                .map(|prompt| u64::from(prompt.tokens[index]))
                 .sum();
             (sum / (prompts.len() as u64).max(1)) as u32
         });
@@ -63,6 +72,7 @@ impl TokenCounts {
         }
     }
 
+    /// Returns samplers for the prompt length and the output length, in that order.
     pub(super) fn samplers(self) -> [ServiceSampler; 2] {
         [self.prompt, self.output].map(|mean| {
             let moments = Moments {
@@ -79,29 +89,52 @@ impl TokenCounts {
     }
 }
 
+/// The mean size of a request's input, split by how widely each part is shared.
+///
+/// The unit is tokens for LLM requests. Any other request counts as one shared unit.
+#[derive(Clone, Copy, Default)]
+pub(super) struct InputSize {
+    /// The prefix that requests with the same key share.
+    pub shared: f64,
+    /// The earlier turns of the same conversation.
+    pub history: f64,
+    /// The part that no other request has.
+    pub unique: f64,
+}
+
+impl InputSize {
+    pub(super) fn total(self) -> f64 {
+        self.shared + self.history + self.unique
+    }
+}
+
 impl WorkloadConfig {
-    /// What a request needs on the mean: the parts of its key, what was said before, and what is new.
-    pub(super) fn needed(&self) -> [f64; 3] {
-        let common = self.keys.as_ref().map_or(0, KeysConfig::size) as f64;
+    /// Returns the mean size of a request's input.
+    pub(super) fn input_size(&self) -> InputSize {
         match self.tokens {
-            Some(tokens) => [common, self.said(), tokens.prompt.into()],
-            None => [1.0, 0.0, 0.0],
+            Some(tokens) => InputSize {
+                shared: self.keys.as_ref().map_or(0, KeysConfig::size) as f64,
+                history: self.history_tokens(),
+                unique: tokens.prompt.into(),
+            },
+            None => InputSize { shared: 1.0, ..InputSize::default() },
         }
     }
 
-    /// What was said before a question, on the mean [tokens].
-    fn said(&self) -> f64 {
+    /// Returns the mean number of tokens from earlier turns that precede a prompt.
+    fn history_tokens(&self) -> f64 {
         let TokenCounts { prompt, output, .. } = self.tokens.unwrap_or_default();
         let sessions = self.sessions.filter(|sessions| sessions.history);
-        // Some are much longer than the mean, and have most of the questions.
-        let before = sessions
+        // Session lengths are geometric, so a request has `mean - 1` earlier turns on average.
+        let earlier_turns = sessions
             .and_then(|sessions| sessions.requests)
             .map_or(0.0, |mean| mean - 1.0);
-        before * (f64::from(prompt) + f64::from(output))
+        earlier_turns * (f64::from(prompt) + f64::from(output))
     }
 }
 
 impl Scenario {
+    /// Builds the model of how keys and prompts are composed.
     pub(super) fn key_parts(&self) -> KeyParts {
         let WorkloadConfig {
             sessions,
@@ -115,71 +148,72 @@ impl Scenario {
             tokens.map(TokenCounts::samplers),
             has_history,
         );
-        let own = |kind: &RequestKind| {
+        let prompt_kind = |kind: &RequestKind| {
             Some(PromptKind {
                 lengths: kind.tokens?.samplers(),
                 priority: kind.priority,
             })
         };
-        parts.kinds = self.requests.iter().filter_map(own).collect();
+        parts.kinds = self.requests.iter().filter_map(prompt_kind).collect();
         parts
     }
 
-    /// Requests that a server of a language model serves a second if any server gets any of them, and as many are in service as
-    /// fit into its memory.
+    /// Estimates the requests per second that one LLM server can serve, assuming random routing and
+    /// a batch as large as its KV cache allows.
     pub(super) fn answers_per_s(&self, group: &ServerGroup, tokens: &TokensConfig) -> f64 {
-        let [common, said, _] = self.workload.needed();
-        let busy_ns = |counts: Option<TokenCounts>, before| {
-            self.busy_ns(group, tokens, counts.unwrap_or_default(), before)
+        let busy_ns = |counts: Option<TokenCounts>, prefix| {
+            self.busy_ns(group, tokens, counts.unwrap_or_default(), prefix)
         };
-        let usual_ns = busy_ns(self.workload.tokens, [common, said]);
-        let more_ns =
-            |kind: &RequestKind| kind.share() * (busy_ns(kind.tokens, [0.0; 2]) - usual_ns);
+        let default_ns = busy_ns(self.workload.tokens, self.workload.input_size());
+        let extra_ns = |kind: &RequestKind| {
+            kind.share() * (busy_ns(kind.tokens, InputSize::default()) - default_ns)
+        };
         group.speed * 1e9
             / self
                 .requests
                 .iter()
-                .map(more_ns)
-                .fold(usual_ns, |sum, ns| sum + ns)
+                .map(extra_ns)
+                .fold(default_ns, |sum, ns| sum + ns)
     }
 
-    /// The time of such a server that a request takes [ns]. Its prompt follows what is common and what was said.
+    /// Estimates the server time that one LLM request consumes. Its prompt follows the shared
+    /// prefix and the history in the last argument.
     fn busy_ns(
         &self,
         group: &ServerGroup,
         tokens: &TokensConfig,
         TokenCounts { prompt, output, .. }: TokenCounts,
-        [common, said]: [f64; 2],
+        InputSize { shared, history, .. }: InputSize,
     ) -> f64 {
-        let [own, output] = [prompt, output].map(f64::from);
-        let unshared = own + said + self.missing_share() * common;
-        // Who had the last question remembers what was said.
-        let read = unshared - said / f64::from(self.configured_count()).max(1.0);
+        let [unique, output] = [prompt, output].map(f64::from);
+        let unshared = unique + history + self.missing_share() * shared;
+        // The server that handled the previous turn still has the history cached.
+        let prefilled = unshared - history / f64::from(self.configured_count()).max(1.0);
         let offloaded = tokens
             .offload
             .map_or(0.0, |offload| self.held_share(offload.size));
-        let read = read - common * (offloaded + self.missing_share() - 1.0).max(0.0);
+        let prefilled = prefilled - shared * (offloaded + self.missing_share() - 1.0).max(0.0);
         let size = group
             .conduct
             .memory
             .as_ref()
             .map_or(f64::INFINITY, |memory| memory.size as f64);
         let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.capacity.into());
-        let context = in_service * (common + said + own + output / 2.0) / 1e3;
+        let context = in_service * (shared + history + unique + output / 2.0) / 1e3;
         let step_ns = tokens.step_ns + tokens.context_ns * context;
-        let reading_ns = read / tokens.prefill_per_s * 1e9;
-        let writing_ns = output * step_ns / in_service;
-        // Where they are apart, the slower part decides.
-        let readers = f64::from(self.prefill_servers) / f64::from(self.configured_count());
-        let apart_ns = (reading_ns / readers).max(writing_ns / (1.0 - readers));
-        if readers > 0.0 {
-            apart_ns
+        let prefill_ns = prefilled / tokens.prefill_per_s * 1e9;
+        let decode_ns = output * step_ns / in_service;
+        // With separate prefill and decode servers, the slower stage is the bottleneck.
+        let prefill_fraction = f64::from(self.prefill_servers) / f64::from(self.configured_count());
+        let disaggregated_ns = (prefill_ns / prefill_fraction).max(decode_ns / (1.0 - prefill_fraction));
+        if prefill_fraction > 0.0 {
+            disaggregated_ns
         } else {
-            reading_ns + writing_ns
+            prefill_ns + decode_ns
         }
     }
 
-    /// How long a server that does nothing else takes for an answer [ns].
+    /// Returns the time that an otherwise idle LLM server takes for a request of mean size.
     pub(super) fn answer_ns(&self, tokens: &TokensConfig) -> f64 {
         let TokenCounts { prompt, output, .. } = self.workload.tokens.unwrap_or_default();
         f64::from(prompt) / tokens.prefill_per_s * 1e9 + f64::from(output) * tokens.step_ns
@@ -189,10 +223,10 @@ impl Scenario {
         let (key, attempts) = ("prefill_servers", &self.workload.attempts);
         let message = "is for servers of a language model; help: leave it out";
         checker.check(self.workload.tokens.is_some(), key, &[], message);
-        let most = self.configured_count().saturating_sub(1);
-        let message = format_args!("leaves no server to write answers; allowed: 0 to {most}");
-        checker.check(self.prefill_servers <= most, key, &["servers"], message);
-        for (other, is_there) in [
+        let max_prefill_servers = self.configured_count().saturating_sub(1);
+        let message = format_args!("leaves no server to write answers; allowed: 0 to {max_prefill_servers}");
+        checker.check(self.prefill_servers <= max_prefill_servers, key, &["servers"], message);
+        for (other, is_used) in [
             ("sticky", self.sticky.is_some()),
             ("zones", self.zones != ZoneRule::All),
             ("servers.N.priority", self.has_tiers()),
@@ -211,7 +245,7 @@ impl Scenario {
                 "needs a router that selects both servers of each request, and does not go with `{other}`; \
                  help: take a policy such as `dynamo`, or leave that out"
             );
-            checker.check(!is_there, key, &[], message);
+            checker.check(!is_used, key, &[], message);
         }
     }
 
@@ -224,55 +258,55 @@ impl Scenario {
             .any(|group| group.conduct.tokens.is_some());
         let message = "say how long prompts and answers are, and no server counts tokens; \
                        help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]";
-        let fine = has_tokens || self.workload.tokens.is_none();
-        checker.check(fine, "workload.tokens", &["servers"], message);
+        let is_valid = has_tokens || self.workload.tokens.is_none();
+        checker.check(is_valid, "workload.tokens", &["servers"], message);
         let message = "servers count tokens: how long are prompts and answers? \
                        help: add tokens = { prompt = 500, output = 200 } to [workload]";
-        let fine = !has_tokens || self.workload.tokens.is_some();
-        checker.check(fine, "workload", &["servers"], message);
-        let all = self
+        let is_valid = !has_tokens || self.workload.tokens.is_some();
+        checker.check(is_valid, "workload", &["servers"], message);
+        let all_have_tokens = self
             .all_groups()
             .all(|group| group.conduct.tokens.is_some());
         let message = "some groups count tokens, and others do not; \
                        help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to each";
-        checker.check(all || !has_tokens, "servers", &[], message);
+        checker.check(all_have_tokens || !has_tokens, "servers", &[], message);
         let TokenCounts { prompt, output, .. } = self.workload.tokens.unwrap_or_default();
-        let common = self.workload.keys.as_ref().map_or(0, KeysConfig::size);
-        let whole = common + self.workload.said() as u64 + u64::from(prompt) + u64::from(output);
-        let of_kinds = self.requests.iter().filter_map(|kind| kind.tokens);
-        let whole = of_kinds
-            .map(|own| u64::from(own.prompt + own.output))
-            .fold(whole, u64::max);
-        for (number, group) in self.servers.iter().enumerate() {
+        let shared = self.workload.keys.as_ref().map_or(0, KeysConfig::size);
+        let max_tokens = shared + self.workload.history_tokens() as u64 + u64::from(prompt) + u64::from(output);
+        let kind_counts = self.requests.iter().filter_map(|kind| kind.tokens);
+        let max_tokens = kind_counts
+            .map(|counts| u64::from(counts.prompt + counts.output))
+            .fold(max_tokens, u64::max);
+        for (index, group) in self.servers.iter().enumerate() {
             let Some(tokens) = group.conduct.tokens else {
                 continue;
             };
             let message = "is no time for a step; allowed: 1us to 10s";
             let (step, context) = (1e3..=1e10, 0.0..=1e10);
-            let key = format!("servers.{number}.tokens");
-            let fine = step.contains(&tokens.step_ns) && context.contains(&tokens.context_ns);
-            checker.check(fine, &key, &[], message);
+            let key = format!("servers.{index}.tokens");
+            let is_valid = step.contains(&tokens.step_ns) && context.contains(&tokens.context_ns);
+            checker.check(is_valid, &key, &[], message);
             let message = format_args!(
-                "one prompt with its answer does not fit into the memory of a server; allowed: a memory of at least {whole} tokens"
+                "one prompt with its answer does not fit into the memory of a server; allowed: a memory of at least {max_tokens} tokens"
             );
             let memory = group.conduct.memory.as_ref();
-            let fine = memory.is_none_or(|memory| memory.size >= whole);
+            let is_valid = memory.is_none_or(|memory| memory.size >= max_tokens);
             checker.check(
-                fine,
-                &format!("servers.{number}.memory.size"),
+                is_valid,
+                &format!("servers.{index}.memory.size"),
                 &["workload"],
                 message,
             );
             let message = "has no effect where servers count tokens: they read again what they miss; \
                            help: leave it out";
-            let fine = memory.is_none_or(|memory| memory.miss.is_none());
-            checker.check(fine, &format!("servers.{number}.memory.miss"), &[], message);
+            let is_valid = memory.is_none_or(|memory| memory.miss.is_none());
+            checker.check(is_valid, &format!("servers.{index}.memory.miss"), &[], message);
             let message = "is missing: how many tokens fit into the GPU's memory? \
                            vLLM prints it at its start: \"GPU KV cache size\"";
-            let key = format!("servers.{number}.memory");
+            let key = format!("servers.{index}.memory");
             checker.check(group.conduct.memory.is_some(), &key, &[], message);
             let Conduct { memory, tokens, .. } = group.conduct.clone();
-            let only = Conduct {
+            let supported = Conduct {
                 memory,
                 tokens,
                 ..Conduct::default()
@@ -280,8 +314,8 @@ impl Scenario {
             let message = "servers that count tokens have no other rules of service; \
                            help: leave out discipline, shed, antagonist, cold_start, pauses, slowdown and crash";
             checker.check(
-                group.conduct == only,
-                &format!("servers.{number}.tokens"),
+                group.conduct == supported,
+                &format!("servers.{index}.tokens"),
                 &[],
                 message,
             );

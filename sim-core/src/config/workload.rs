@@ -1,4 +1,4 @@
-//! `[workload]`: arrivals, keys, timeout, retries, hedging and closed loops.
+//! The `[workload]` table: arrivals, keys, timeouts, retries, hedging and closed-loop clients.
 
 use super::{HashOn, SessionsConfig, TokenCounts, TokenGoals};
 use crate::base::time::{MILLISECOND, Nanos};
@@ -11,8 +11,10 @@ use crate::model::key_parts::KeysConfig;
 use crate::model::trace::TraceConfig;
 
 settings! {
+    /// The requests that arrive, and how clients and load balancers handle them.
     pub struct WorkloadConfig {
-        /// Of the whole fleet, split evenly among the load balancers.
+        /// The open-loop arrival process of the whole fleet. By default it is split evenly among
+        /// the load balancers.
         arrivals: Arrivals = Arrivals::Poisson { rate: 1.0 },
             |arrivals: &mut Arrivals, keys: &mut Keys<'_, '_, '_>| {
                 keys.table("arrivals", &mut |keys| {
@@ -20,11 +22,15 @@ settings! {
                     rows! { keys; "closed_loop" => closed_loop = None, optional(Table); }
                 });
             };
+        /// Closed-loop clients, read from `arrivals.closed_loop`.
         closed_loop: Option<ClosedLoop> = None, no_keys;
-        // `None`: the keys of the trace, if it has any.
+        /// Distribution of request keys. If `None`, requests have only the keys that a trace
+        /// provides.
         "keys" => keys: Option<KeysConfig> = None, optional(Table);
+        /// Client sessions, if any.
         "sessions" => sessions: Option<SessionsConfig> = None, optional(Table);
-        // The mean lengths, where a trace has those of each request.
+        /// Prompt and output lengths for LLM servers. If a trace provides the lengths of each
+        /// request, these are their means.
         tokens: Option<TokenCounts> = states_tokens(arrivals).then(TokenCounts::default),
             |tokens: &mut Option<TokenCounts>, keys: &mut Keys<'_, '_, '_>| {
                 if states_tokens(arrivals) {
@@ -35,68 +41,79 @@ settings! {
                     rows! { keys; "tokens" => tokens = None, optional(Table); }
                 }
             };
+        /// Latency targets that an LLM response must meet to count as goodput.
         "goals" => goals: Option<TokenGoals> = None, optional(Table);
-        /// What policies hash that route by key: who asks, or what for.
+        /// What hash-based policies use as their input: the client's `session` or the request's
+        /// `key`.
         "hash_on" => hash_on: HashOn = if sessions.is_some() { HashOn::Session } else { HashOn::Key }, OneOf,
             "session if there are any, else key";
-        /// Share of the requests that take as long at every attempt. For the others, each attempt has a service time of
-        /// its own, unless a trace states it. Higher: hedges and retries of slow requests are slow too.
+        /// Fraction of requests whose service time is the same on every attempt, so that retries
+        /// and hedges of a slow request are slow too. Other requests draw a new service time per
+        /// attempt, unless a trace provides it.
         "fixed_service" => fixed_ppm: u32 = 0, at_least(0.0).to(1.0);
+        /// Timeouts, retries and hedging.
         attempts: Attempts = Attempts::default();
         => Self::check;
     }
 
-    /// What a load balancer does with a request besides selecting a server: how long it may take, and what follows a failure.
+    /// How a load balancer handles a request apart from selecting a server: timeouts, retries,
+    /// hedging and connections.
     pub struct Attempts {
-        /// The client gives up this long after arrival. Shorter: more timed_out, and work in vain.
+        /// Time after arrival at which the client abandons the request.
         "timeout" => timeout_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
-        /// The load balancer gives the request up this long after arrival, which counts as a failure of the server: the
-        /// timeout of a route. never: only clients give up, and nobody blames the server. Shorter: hanging servers are
-        /// ejected sooner.
+        /// Time after arrival at which the load balancer abandons the request and counts a failure
+        /// for the server, like a route timeout. With `never`, only clients time out and servers
+        /// are not penalized.
         "proxy_timeout" => proxy_timeout_ns: Option<Nanos> = *timeout_ns, Or("never", POSITIVE_TIME), "as timeout";
-        /// Servers are told of attempts that are given up, and drop them. true: less work in vain,
-        /// more messages.
+        /// Whether servers are notified of abandoned attempts and stop working on them.
         "cancel_on_timeout" => cancel_on_timeout: bool = false, Flag;
+        /// The retry policy.
         "retries" => retries: Retries = Retries::default(), Table;
+        /// Request hedging, if enabled.
         "hedge" => hedge: Option<Hedge> = None, optional(Table);
-        // `None`: every request finds its server by itself.
+        /// Long-lived client connections. If `None`, a server is selected for every request.
         "connections" => connections: Option<ConnectionsConfig> = None, optional(Table);
     }
 
+    /// When and where a failed request is retried.
     pub struct Retries {
-        /// Most retries of one request. More: fewer failures, more load when load hurts most.
+        /// Maximum number of retries per request.
         "max" => max: u32 = 0, count(0..=100).of("retries"), "required: 0";
-        /// Retries a node may spend, as a share of its requests; it starts with 10 and saves up to 100. Higher:
-        /// retry storms become possible.
+        /// Retry budget of each load balancer, as a fraction of its requests. It starts with 10
+        /// retries and accumulates up to 100. A large budget allows retry storms.
         "budget" => budget_ppm: Option<u32> = None, Or("unlimited", at_least(0.0).to(100.0));
-        /// An attempt is given up this long after it was sent; where there is a connect_timeout, that alone holds for a
-        /// machine that has vanished. Shorter: slow servers are left sooner, and more work is wasted.
+        /// Time after which a single attempt is abandoned. If `connect_timeout` is set, only that
+        /// applies to an unreachable host.
         "attempt_timeout" => attempt_timeout_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "never";
-        /// Nobody accepts a connection to a machine that has vanished: so long after it was sent, an attempt counts as refused.
-        /// Shorter: such machines cost less.
+        /// Time after which an attempt to connect to an unreachable host counts as refused.
         "connect_timeout" => connect_timeout_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "never";
-        /// Whether attempts on one server share the connections that are not open yet. true: when the first of these times out, all
-        /// attempts that wait fail together and are retried together, as in Envoy.
+        /// Whether attempts to one server share pending connections, as in Envoy. When the first
+        /// one times out, all waiting attempts fail and are retried together.
         "connects_in_pools" => connects_in_pools: bool = false, Flag;
-        /// Failures after which the request is retried: refused (the server was down, and nothing was sent), lost
-        /// (it crashed with the request inside), failed (it responded with an error), timed_out, full (it
-        /// rejected the request). Fewer: less load, more failures.
-        "on" => on: Vec<FailureKind> = retried(attempt_timeout_ns.is_some()),
+        /// Failures that are retried. `refused`: the server was down and nothing was sent. `lost`:
+        /// it crashed during the request. `failed`: it returned an error. `timed_out`: the attempt
+        /// timed out. `full`: it rejected the request.
+        "on" => on: Vec<FailureKind> = default_retry_on(attempt_timeout_ns.is_some()),
             Within("a list of refused, lost, failed, timed_out, full", Several(OneOf)),
             "refused, lost, failed, full; with attempt_timeout timed_out too";
-        /// Servers that a retry does not use. nobody: none, and the policy may select the same server again. last:
-        /// that of the last attempt, unless it is the only one. tried: all that have had the request, if others are left. others: all but
-        /// the last one, so that the retry goes to the same server.
+        /// Servers that a retry avoids. `nobody`: none. `last`: the server of the last attempt,
+        /// unless it is the only one. `tried`: all servers already tried. `others`: all but the
+        /// last, so the retry goes to the same server.
         "avoid" => avoid: Avoid = Avoid::Last, OneOf;
+        /// Delay before each retry. If `None`, retries are immediate.
         "backoff" => backoff: Option<Backoff> = None, optional(Table);
+        /// Limit on concurrent retries, if any.
         "concurrency" => concurrency: Option<RetryConcurrency> = None, optional(Table);
     }
 
+    /// Clients that wait for each response before they send another request.
     pub struct ClosedLoop {
-        /// Clients that send, wait for the end, think, send again; beside another process or alone. More: more load, up
-        /// to what the servers can do. Latencies flatter: a client that waits sends nothing (coordinated omission).
+        /// Number of clients that each send a request, wait for the response, think and repeat.
+        /// They can be combined with an open-loop process. A waiting client sends nothing, so
+        /// latencies look better than under open-loop load (coordinated omission).
         "clients" => clients: u32 = 100, count(1..=100_000_000).of("clients"), "required";
-        /// Time between the end of a request and the next one, and before the first.
+        /// Think time between a response and the client's next request, and before its first
+        /// request.
         "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 }, Reworded(&[
             ("Mean service time at speed 1", "Mean time a client thinks"),
             ("service time", "thought"),
@@ -107,77 +124,84 @@ settings! {
         ], OneOf), "required";
     }
 
-    /// Clients keep their connections, and the policy selects servers for connections instead of requests: so do a Kubernetes
-    /// Service and balancers of TCP. A connection ends with its server too; a server that drains closes it when it stops.
+    /// Long-lived client connections. The policy selects a server per connection instead of per
+    /// request, as a Kubernetes Service or a TCP load balancer does.
+    ///
+    /// A connection also ends when its server crashes. A draining server closes it when it stops.
     #[derive(Copy, Eq)]
     pub struct ConnectionsConfig {
-        /// Connections that the clients of one node keep open. Each request uses one of them, by chance, and retries the
-        /// same; the policy selects a server when it is opened. Fewer: less even load, idle servers.
+        /// Number of connections that clients keep open through each load balancer. The policy
+        /// selects a server when a connection opens. Each request picks a random connection and
+        /// uses it for its retries too.
         "per_node" => per_node: u32 = 10, count(1..=65_535).of("connections"), "required";
-        /// A connection takes no new requests from this age on; the next one opens it anew. Shorter: servers that are
-        /// new get their share sooner.
+        /// Age at which a connection is reopened for the next request. A lower age gives new
+        /// servers their share of the traffic sooner.
         "max_age" => max_age_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
     }
 
     /// Which servers a retry avoids.
     #[derive(Copy, Eq)]
     pub enum Avoid {
+        /// None. The policy may select the same server again.
         "nobody" => Nobody;
-        /// That of the last attempt.
+        /// The server of the last attempt.
         "last" => Last;
-        /// All that received the request; if no other is left, the request fails.
+        /// Every server that received the request. If no other is left, the request fails.
         "tried" => Tried;
-        /// All but that of the last attempt, whatever its state.
+        /// Every server except that of the last attempt, whatever its state.
         "others" => Others;
-        /// The policy selects again, up to so many more times, while it names a server that had the request; the last
-        /// selection stands. More: fewer retries on the same server.
+        /// Repeat the selection up to this many times while it returns a server that was already
+        /// tried. The last selection is used regardless.
         "redraw" => Redraw(draws: u32 = 5, count(1..=100).of("selections"), "required: none");
     }
 
-    /// Jitter 1 is the "full jitter" of M. Brooker, "Exponential Backoff And Jitter" (AWS Architecture Blog, 2015).
+    /// Exponential backoff. A jitter of 1 is the "full jitter" of M. Brooker, "Exponential Backoff
+    /// And Jitter" (AWS Architecture Blog, 2015).
     ///
-    /// gRPC spreads its waits by 20 % to both sides: `base` 1.2 times as long, and jitter 1/3.
+    /// To model gRPC's jitter of 20% in both directions, multiply `base` by 1.2 and set `jitter` to
+    /// 1/3.
     #[derive(Copy)]
     pub struct Backoff {
-        /// The first wait; each later one is growth times as long, at most max. What is waited is drawn from (1 - jitter,
-        /// 1] of that. Longer: fewer attempts during a failure, longer tails.
+        /// First delay, before jitter. Each later delay is `growth` times as long, up to `max`.
         "base" => base_ns: Nanos = 10 * MILLISECOND, POSITIVE_TIME, "required";
-        /// Longest wait before jitter. Longer: patient clients.
+        /// Maximum delay, before jitter.
         "max" => max_ns: Nanos = base_ns.saturating_mul(10),
             Within("at least base", POSITIVE_TIME), "10 x base";
-        /// Factor between a wait and the next one. 1: all are as long. Higher: fewer attempts in long failures.
+        /// Factor between one delay and the next. 1 gives a constant delay.
         "growth" => growth: f64 = 2.0, at_least(1.0).to(100.0);
-        /// How much of the wait is drawn: 1 is AWS's full jitter, 0 none. Higher: retries come spread out.
+        /// Fraction of the delay that is randomized: it is multiplied by a draw from (1 - jitter,
+        /// 1]. 1 is AWS's full jitter.
         "jitter" => jitter: f64 = 1.0, at_least(0.0).to(1.0);
         => Self::check;
     }
 
-    /// Envoy's retry budget, with its defaults: of `n` requests in flight at a load balancer, at most
-    /// `max(min, share * n)` are retried at the same time. A retry counts from the decision for it to its end.
+    /// Envoy's retry budget, with its defaults. Of `n` requests in flight at a load balancer, at
+    /// most `max(min, share * n)` can be retrying. A retry counts from the decision to retry until
+    /// the attempt ends.
     #[derive(Copy, Eq)]
     pub struct RetryConcurrency {
-        /// Most requests being retried at once, as a share of those under way at the node. Higher: retry storms become
-        /// possible.
+        /// Maximum concurrent retries, as a fraction of the load balancer's requests in flight.
         "share" => share_ppm: u32 = 200_000, at_least(0.0).to(100.0);
-        /// That many may be in any case. Higher: nodes with little traffic can retry.
+        /// Number of concurrent retries that is always allowed, regardless of `share`.
         "min" => min: u32 = 3, count(..).of("requests");
     }
 
-    /// Further attempts of a request in flight, each to another server; the first successful response wins (J. Dean,
-    /// L. A. Barroso, "The Tail at Scale", 2013).
+    /// Hedging: extra attempts of a request that is still in flight, each to a different server.
+    /// The first successful response wins (J. Dean, L. A. Barroso, "The Tail at Scale", 2013).
     #[derive(Copy)]
     pub struct Hedge {
-        /// A request under way is sent to a further server this long after its last attempt; a percentile is of the
-        /// node's own latencies. Shorter: shorter tails, more load.
+        /// Time after the last attempt at which the request is also sent to another server. A
+        /// percentile refers to the latencies that the load balancer has measured.
         "after" => after: HedgeAfter = HedgeAfter::Percentile(95.0),
             Special("time or percentile", "above 0, or p50, p99.9 ...", HedgeAfter::read, HedgeAfter::write),
             "required";
-        /// Most hedges of a request. More: shorter tails, more load.
+        /// Maximum number of hedges per request.
         "max" => max: u32 = 1, count(1..=10).of("hedges");
-        /// Hedges a node may spend, as a share of its requests; it starts with 10 and saves up to 100. Lower: overload
-        /// is not made worse.
+        /// Hedge budget of each load balancer, as a fraction of its requests. It starts with 10
+        /// hedges and accumulates up to 100.
         "budget" => budget_ppm: u32 = 100_000, at_least(0.0).to(100.0);
-        /// Servers are told of attempts that lost, and drop them. false: all hedges are served to the end.
+        /// Whether the remaining attempts are canceled when one succeeds. Otherwise servers finish
+        /// them.
         "cancel" => cancel: bool = true, Flag;
     }
 }
@@ -189,16 +213,18 @@ impl Backoff {
     }
 }
 
-/// Time from the last attempt to the next one.
+/// The time from a request's last attempt to its next hedge.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HedgeAfter {
+    /// A fixed delay in nanoseconds.
     Delay(Nanos),
-    /// Of the latencies that the load balancer measured recently.
+    /// This percentile, between 0 and 100, of the latencies that the load balancer measured
+    /// recently.
     Percentile(f64),
 }
 
 impl HedgeAfter {
-    /// `"20ms"`, or `"p95"` and `"p99.9"`.
+    /// Reads a duration such as `"20ms"` or a percentile such as `"p99.9"`.
     fn read(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Self> {
         let Value::Text(text) = &item.node.value else {
             reader.refuse_type(item, "a duration or a percentile");
@@ -229,28 +255,29 @@ impl HedgeAfter {
     }
 }
 
-/// Whether the lengths of prompts and answers come from a trace.
+/// Returns whether a trace provides the prompt and output lengths.
 pub fn states_tokens(arrivals: &Arrivals) -> bool {
     matches!(arrivals, Arrivals::Trace(trace) if trace.states_tokens())
 }
 
-/// For fields that follow from other keys.
+/// A no-op visitor for `settings!` fields that are derived from other keys.
 pub(super) fn no_keys<T>(_: &mut T, _: &mut Keys<'_, '_, '_>) {}
 
-/// What is retried by default: attempts that time out only where attempts have a timeout.
-fn retried(timed_out: bool) -> Vec<FailureKind> {
+/// Returns the failures that are retried by default. Timeouts are included only if attempts can
+/// time out.
+fn default_retry_on(has_attempt_timeout: bool) -> Vec<FailureKind> {
     let mut kinds = vec![
         FailureKind::Refused,
         FailureKind::Lost,
         FailureKind::Failed,
         FailureKind::Full,
     ];
-    kinds.extend(timed_out.then_some(FailureKind::TimedOut));
+    kinds.extend(has_attempt_timeout.then_some(FailureKind::TimedOut));
     kinds
 }
 
 impl Attempts {
-    /// How long after its arrival a request is given up [ns].
+    /// Returns the time after arrival at which the client or the load balancer abandons a request.
     pub fn deadline_ns(&self) -> Option<Nanos> {
         self.timeout_ns
             .into_iter()
@@ -258,7 +285,7 @@ impl Attempts {
             .min()
     }
 
-    /// Whether there is more than retries at once.
+    /// Returns whether any feature beyond plain immediate retries is enabled.
     pub fn are_active(&self) -> bool {
         let Retries {
             max, budget_ppm, ..
@@ -273,54 +300,56 @@ impl Attempts {
                 }
     }
 
-    /// Whether servers are told that an attempt is given up.
+    /// Returns whether servers can be notified of abandoned attempts.
     pub fn can_cancel(&self) -> bool {
         self.cancel_on_timeout || self.hedge.as_ref().is_some_and(|hedge| hedge.cancel)
     }
 
-    /// Whether a server has failed that does not answer until then. It has not if only the client gave up.
+    /// Returns whether missing the deadline counts as a server failure. It does not if the client
+    /// times out before the load balancer.
     pub fn blames_late_servers(&self) -> bool {
         self.deadline_ns() == self.proxy_timeout_ns
     }
 }
 
 impl WorkloadConfig {
-    /// Whether clients do more than waiting and retrying at once.
+    /// Returns whether clients do more than wait for a response and retry immediately.
     pub fn has_active_clients(&self) -> bool {
         self.closed_loop.is_some() || self.attempts.are_active()
     }
 
-    /// Whether policies can route by key.
+    /// Returns whether requests have a key or a session that a policy can route by.
     pub fn has_keys(&self) -> bool {
         self.sessions.is_some() || self.asks_for_keys()
     }
 
-    /// Whether requests are about something that has a key.
+    /// Returns whether each request has its own key, drawn at random or from a trace.
     pub fn asks_for_keys(&self) -> bool {
-        self.keys.is_some() || self.states_key()
+        self.keys.is_some() || self.has_traced_keys()
     }
 
-    /// Whether policies hash the session of a request, not its key.
+    /// Returns whether policies hash a request's session instead of its key.
     pub(super) fn hashes_sessions(&self) -> bool {
         self.sessions.is_some() && (self.hash_on == HashOn::Session || !self.asks_for_keys())
     }
 
-    /// Whether only a trace says what requests have in common.
+    /// Returns whether a trace provides keys or prompts, so that their overlap is not known in
+    /// advance.
     pub(super) fn states_keys_or_tokens(&self) -> bool {
-        self.states_key() || states_tokens(&self.arrivals)
+        self.has_traced_keys() || states_tokens(&self.arrivals)
     }
 
-    fn states_key(&self) -> bool {
-        self.trace_states(TraceConfig::states_key)
+    fn has_traced_keys(&self) -> bool {
+        self.trace_provides(TraceConfig::states_key)
     }
 
-    /// Whether service times come from a trace.
+    /// Returns whether a trace provides the service times.
     pub(super) fn states_service(&self) -> bool {
-        self.trace_states(TraceConfig::states_service)
+        self.trace_provides(TraceConfig::states_service)
     }
 
-    fn trace_states(&self, what: fn(&TraceConfig) -> bool) -> bool {
-        matches!(&self.arrivals, Arrivals::Trace(trace) if what(trace))
+    fn trace_provides(&self, predicate: fn(&TraceConfig) -> bool) -> bool {
+        matches!(&self.arrivals, Arrivals::Trace(trace) if predicate(trace))
     }
 
     fn check(&self, checker: &mut Checker) {
@@ -333,14 +362,14 @@ impl WorkloadConfig {
         } = self;
         let message = "the trace brings its own keys; \
                        help: leave out workload.keys, or the trace's `key`";
-        let has_keys = self.states_key();
+        let has_keys = self.has_traced_keys();
         checker.check(keys.is_none() || !has_keys, "keys", &["arrivals"], message);
         let message = "the trace states service times, and clients know none; \
                        help: leave `service` out of the trace: the servers' distributions decide then";
-        let is_open = closed_loop.is_none();
-        let fine = is_open || !self.states_service();
+        let is_open_loop = closed_loop.is_none();
+        let is_valid = is_open_loop || !self.states_service();
         checker.check(
-            fine,
+            is_valid,
             "arrivals.closed_loop",
             &["arrivals.trace.service"],
             message,
@@ -356,17 +385,17 @@ impl WorkloadConfig {
         let message = "nothing arrives; \
                        help: write arrivals.poisson = { rate = \"70%\" }, or arrivals.closed_loop";
         checker.check(
-            !is_open || *arrivals != Arrivals::Nothing,
+            !is_open_loop || *arrivals != Arrivals::Nothing,
             "arrivals",
             &[],
             message,
         );
         let message = "no attempt times out: `timeout` ends the whole request; \
                        help: add attempt_timeout to workload.retries, or leave \"timed_out\" out";
-        let is_timed =
+        let can_time_out =
             !retries.on.contains(&FailureKind::TimedOut) || retries.attempt_timeout_ns.is_some();
         checker.check(
-            is_timed,
+            can_time_out,
             "retries.on",
             &["retries.attempt_timeout"],
             message,

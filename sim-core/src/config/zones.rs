@@ -1,4 +1,4 @@
-//! Zones: how many servers and load balancers are in each, and where requests enter.
+//! Availability zones: how many servers and load balancers each has, and how traffic enters them.
 
 use std::ops::Range;
 
@@ -8,13 +8,14 @@ use crate::base::time::{Nanos, SECOND};
 use crate::document::prelude::*;
 use crate::policy::view::sets::{ZoneRule, ZoneWeights};
 
-/// Most zones.
-const ZONES_MAX: usize = 100;
+/// Maximum number of zones.
+const MAX_ZONES: usize = 100;
 
-/// How many are in each zone; empty without zones.
+/// Zone names, each with a count. Empty if the scenario has no zones.
 pub type ByZone = Vec<(String, u32)>;
 
-/// A number, or a table with the number in each zone: this kind is their sum, and [`Parts`] the numbers.
+/// The value type of a `count` key, which is a number or a table of counts by zone. This type reads
+/// the total, and [`ZoneCounts`] reads the same key into the counts by zone.
 pub(super) struct Total<K>(pub K);
 
 impl<K: Kind<u32>> Kind<u32> for Total<K> {
@@ -43,10 +44,11 @@ impl<K: Kind<u32>> Kind<u32> for Total<K> {
     }
 }
 
+/// The value type that reads the counts by zone from a `count` key. See [`TotalCount`].
 pub(super) struct Parts;
 
 impl Kind<ByZone> for Parts {
-    /// [`Total`] has reported what cannot be read.
+    /// Records no errors, because [`TotalCount`] already has.
     fn read(&self, _: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ByZone> {
         let Value::Table(entries) = &item.node.value else {
             return None;
@@ -65,23 +67,26 @@ impl Kind<ByZone> for Parts {
     fn list(&self, _: Key, _: &mut Vec<Key>) {}
 }
 
-/// Weights of zones or of single load balancers.
+/// The relative amounts of traffic that enter each zone or load balancer.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TrafficWeights {
+    /// One weight per zone, split evenly among the zone's load balancers.
     ByZone(ZoneWeights),
+    /// One weight per load balancer, in ID order.
     ByNode(Vec<f64>),
 }
 
 settings! {
-    /// Other shares from a moment on.
+    /// A change of the traffic weights during a run.
     pub struct TrafficShift {
-        /// When the shares change.
+        /// Time at which the traffic weights change.
         "at" => at_ns: Nanos = 10 * SECOND, TIME, "required";
-        /// The shares from then on, as nodes.traffic.
+        /// The new weights, in the format of `nodes.traffic`.
         "traffic" => traffic: TrafficWeights = TrafficWeights::ByZone(vec![("a".to_owned(), 2.0), ("b".to_owned(), 1.0)]), Weights, "required";
     }
 }
 
+/// The value type of [`TrafficWeights`]: a table by zone or a list by load balancer.
 pub(super) struct Weights;
 
 impl Kind<TrafficWeights> for Weights {
@@ -114,9 +119,9 @@ impl Kind<TrafficWeights> for Weights {
             TrafficWeights::ByZone(weights) => weights.iter().map(|(_, weight)| *weight).collect(),
             TrafficWeights::ByNode(weights) => weights.clone(),
         };
-        let fine = weights.iter().all(|&weight| weight >= 0.0) && weights.iter().sum::<f64>() > 0.0;
+        let is_valid = weights.iter().all(|&weight| weight >= 0.0) && weights.iter().sum::<f64>() > 0.0;
         checker.check(
-            fine,
+            is_valid,
             "",
             &[],
             "must be weights of 0 or more, and one above 0",
@@ -128,22 +133,24 @@ impl Kind<TrafficWeights> for Weights {
     }
 }
 
-/// The zone of the server or load balancer `index` of those whose numbers by zone are `parts`; `None` without zones.
-fn zone_at(parts: &ByZone, index: u32) -> Option<&str> {
-    let mut left = index;
-    for (zone, count) in parts {
-        match left.checked_sub(*count) {
+/// Returns the zone of the member at `index` in a group with the given counts by zone. Returns
+/// `None` without zones.
+fn zone_at(by_zone: &ByZone, index: u32) -> Option<&str> {
+    let mut remaining = index;
+    for (zone, count) in by_zone {
+        match remaining.checked_sub(*count) {
             None => return Some(zone),
-            Some(rest) => left = rest,
+            Some(rest) => remaining = rest,
         }
     }
-    // Code may raise the total alone: what it adds is spread evenly.
-    let (zone, _) = parts.get(left as usize % parts.len().max(1))?;
+    // Code can raise the total without updating the zones. Spread the extra members evenly.
+    let (zone, _) = by_zone.get(remaining as usize % by_zone.len().max(1))?;
     Some(zone)
 }
 
 impl Scenario {
-    /// Names of the zones that have servers or load balancers, in the order of the file.
+    /// Returns the names of all zones: first those of the server groups, then those of the load
+    /// balancers.
     pub fn zone_names(&self) -> Vec<&str> {
         let groups = self.all_groups().map(|group| &group.by_zone);
         unique(
@@ -154,7 +161,7 @@ impl Scenario {
         )
     }
 
-    /// Names of the zones that have servers, or may get some from an autoscaler.
+    /// Returns the names of the zones that have servers or can get some from an autoscaler.
     pub(super) fn zones_with_servers(&self) -> Vec<&str> {
         unique(self.all_groups().flat_map(|group| {
             let filled = group
@@ -165,18 +172,19 @@ impl Scenario {
         }))
     }
 
-    /// The zone of each server, by id; empty without zones.
+    /// Returns the zone of each server, by ID. Empty without zones.
     pub fn server_zones<'a>(&'a self) -> Vec<&'a str> {
         let zones = |(ids, group): (Range<u32>, &'a ServerGroup)| {
-            let first = self.place_in_group(&ids, group);
+            let first = self.index_in_group(&ids, group);
             ids.enumerate()
                 .filter_map(move |(i, _)| zone_at(&group.by_zone, first + i as u32))
         };
         self.groups_by_id().flat_map(zones).collect()
     }
 
-    /// The place in its group of the first of these servers: those that autoscalers add follow the others.
-    fn place_in_group(&self, ids: &Range<u32>, group: &ServerGroup) -> u32 {
+    /// Returns the index within `group` of the first server in `ids`. Servers that an autoscaler
+    /// adds come after the initial ones.
+    fn index_in_group(&self, ids: &Range<u32>, group: &ServerGroup) -> u32 {
         if ids.start >= self.planned_count() {
             group.count
         } else {
@@ -184,7 +192,7 @@ impl Scenario {
         }
     }
 
-    /// The same of the load balancers.
+    /// Returns the zone of each load balancer, by ID. Empty without zones.
     pub fn node_zones(&self) -> Vec<&str> {
         let NodesConfig { count, by_zone, .. } = &self.nodes;
         (0..*count)
@@ -192,23 +200,24 @@ impl Scenario {
             .collect()
     }
 
-    /// Number of a server's zone in [`Self::zone_names`].
+    /// Returns the index of a server's zone in [`Self::zone_names`].
     pub fn zone_of_server(&self, server: u32) -> Option<usize> {
         let (ids, group) = self.groups_by_id().find(|(ids, _)| ids.contains(&server))?;
-        let place = self.place_in_group(&ids, group) + server - ids.start;
-        self.zone_number(zone_at(&group.by_zone, place)?)
+        let index = self.index_in_group(&ids, group) + server - ids.start;
+        self.zone_index(zone_at(&group.by_zone, index)?)
     }
 
-    /// Number of a load balancer's zone.
+    /// Returns the index of a load balancer's zone in [`Self::zone_names`].
     pub fn zone_of_node(&self, node: u32) -> Option<usize> {
-        self.zone_number(zone_at(&self.nodes.by_zone, node)?)
+        self.zone_index(zone_at(&self.nodes.by_zone, node)?)
     }
 
-    fn zone_number(&self, zone: &str) -> Option<usize> {
+    fn zone_index(&self, zone: &str) -> Option<usize> {
         self.zone_names().iter().position(|name| *name == zone)
     }
 
-    /// Where requests stay in the zone that they enter: each zone with servers, its share of the requests and of the servers.
+    /// Returns `(zone, fraction of the requests, fraction of the servers)` for each zone with
+    /// servers. Empty unless requests prefer the zone that they enter.
     pub fn zone_shares(&self) -> Vec<(&str, f64, f64)> {
         if !matches!(self.zones, ZoneRule::Own | ZoneRule::Failover { .. }) {
             return Vec::new();
@@ -218,12 +227,12 @@ impl Scenario {
         let weights = traffic.map_or_else(even, |traffic| self.node_weights(traffic));
         let (nodes, servers) = (self.node_zones(), self.server_zones());
         let share = |zone: &str| {
-            let entered = nodes.iter().zip(&weights).filter(|(own, _)| **own == zone);
+            let entered = nodes.iter().zip(&weights).filter(|(name, _)| **name == zone);
             let entered: f64 = entered.map(|(_, weight)| weight).sum();
-            let own = servers.iter().filter(|own| **own == zone).count();
+            let local_servers = servers.iter().filter(|name| **name == zone).count();
             (
                 entered / weights.iter().sum::<f64>(),
-                own as f64 / servers.len() as f64,
+                local_servers as f64 / servers.len() as f64,
             )
         };
         let zones = self.zones_with_servers().into_iter();
@@ -232,7 +241,8 @@ impl Scenario {
             .collect()
     }
 
-    /// Weights of the load balancers. Those of a zone share its traffic.
+    /// Returns the traffic weight of each load balancer. A zone's weight is split evenly among its
+    /// load balancers.
     pub(super) fn node_weights(&self, traffic: &TrafficWeights) -> Vec<f64> {
         let weights = match traffic {
             TrafficWeights::ByNode(weights) => return weights.clone(),
@@ -250,7 +260,7 @@ impl Scenario {
     }
 }
 
-/// Ascending ids as ranges with gaps between them.
+/// Merges ascending IDs into as few ranges as possible.
 pub(super) fn ranges(ids: impl Iterator<Item = u32>) -> Vec<Range<u32>> {
     let mut ranges: Vec<Range<u32>> = Vec::new();
     for id in ids {
@@ -262,7 +272,7 @@ pub(super) fn ranges(ids: impl Iterator<Item = u32>) -> Vec<Range<u32>> {
     ranges
 }
 
-/// Checks of zones that need the whole scenario.
+/// Validates the zone settings against the rest of the scenario.
 pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
     let Scenario { network, zones, .. } = scenario;
     let names = scenario.zone_names();
@@ -281,20 +291,20 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
         );
     }
     if !names.is_empty() {
-        counts(scenario, &names, checker);
-        each_zone(scenario, &names, checker);
-        heartbeats(scenario, checker);
+        check_counts(scenario, &names, checker);
+        check_zone_names(scenario, &names, checker);
+        check_heartbeat_delay(scenario, checker);
         let message = "says which servers are used, and so does servers.N.priority; \
                        help: write zones = \"all\", or take the priorities out";
-        let is_one = *zones == ZoneRule::All || !scenario.has_tiers();
-        checker.check(is_one, "zones", &["servers"], message);
-        shares(scenario, &names, checker);
+        let is_unambiguous = *zones == ZoneRule::All || !scenario.has_tiers();
+        checker.check(is_unambiguous, "zones", &["servers"], message);
+        check_zone_rule(scenario, &names, checker);
     }
-    traffic(scenario, checker);
+    check_traffic(scenario, checker);
 }
 
-/// Checks that all counts are by zone.
-fn counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
+/// Checks that every count is given by zone, and that there are not too many zones.
+fn check_counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
     let nodes = &scenario.nodes;
     let groups = scenario.servers.iter().enumerate();
     let groups = groups.map(|(index, group)| (format!("servers.{index}.count"), group));
@@ -322,24 +332,24 @@ fn counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         checker.check(!by_zone.is_empty() || count == 0, &key, &[], message);
     }
     let message = format_args!(
-        "in {} zones are too many; allowed: {ZONES_MAX} zones",
+        "in {} zones are too many; allowed: {MAX_ZONES} zones",
         names.len()
     );
     checker.check(
-        names.len() <= ZONES_MAX,
+        names.len() <= MAX_ZONES,
         "nodes.count",
         &["servers"],
         message,
     );
 }
 
-/// Checks the zones that [`ZoneRule::Shares`] and [`ZoneRule::Weights`] name.
-fn shares(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
+/// Checks the zones that [`ZoneRule::Shares`] and [`ZoneRule::Weights`] refer to.
+fn check_zone_rule(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
     let shares = match &scenario.zones {
         ZoneRule::Shares(shares) => {
             let key = |from| format!("zones.shares.{from}");
             for (from, _) in shares {
-                known(names, from, &key(from), checker);
+                check_zone_exists(names, from, &key(from), checker);
             }
             shares.iter().map(|(from, to)| (key(from), to)).collect()
         }
@@ -349,7 +359,7 @@ fn shares(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
     let filled = scenario.zones_with_servers();
     for (key, to) in shares {
         for (zone, _) in to {
-            known(names, zone, &join(&key, zone), checker);
+            check_zone_exists(names, zone, &join(&key, zone), checker);
         }
         let is_empty = |zone| names.contains(&zone) && !filled.contains(&zone);
         let is_served = to
@@ -360,23 +370,23 @@ fn shares(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
     }
 }
 
-/// Checks the names of zones.
-fn each_zone(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
-    let is_of = |by_zone: &ByZone, name: &str| by_zone.iter().any(|(zone, _)| zone == name);
+/// Checks that each zone name is well formed and differs from all group names.
+fn check_zone_names(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
+    let has_zone = |by_zone: &ByZone, name: &str| by_zone.iter().any(|(zone, _)| zone == name);
     for name in names {
-        let key = if is_of(&scenario.nodes.by_zone, name) {
+        let key = if has_zone(&scenario.nodes.by_zone, name) {
             format!("nodes.count.{name}")
         } else {
             let index = scenario
                 .servers
                 .iter()
-                .position(|group| is_of(&group.by_zone, name));
+                .position(|group| has_zone(&group.by_zone, name));
             format!("servers.{}.count.{name}", index.unwrap_or_default())
         };
         let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-        let fine = name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(usable);
+        let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(usable);
         let message = "cannot name a zone; allowed: letters, digits, `-` and `_`, a letter first";
-        checker.check(fine, &key, &[], message);
+        checker.check(is_valid, &key, &[], message);
         let is_group = |group: &ServerGroup| group.name.as_deref() == Some(name);
         let message = "is also the name of a group of servers; \
                        help: a fault must know which is meant: give one of them another name";
@@ -384,9 +394,12 @@ fn each_zone(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
     }
 }
 
-fn known(names: &[&str], name: &str, key: &str, checker: &mut Checker) {
-    let help = did_you_mean(name, names).map_or_else(String::new, |fix| format!("; help: {fix}"));
-    let message = format_args!("there is no such zone; allowed: {}{help}", names.join(", "));
+/// Checks that `name` is one of the zone `names`.
+fn check_zone_exists(names: &[&str], name: &str, key: &str, checker: &mut Checker) {
+    let mut message = ErrorMessage::new("there is no such zone").allowed(names.join(", "));
+    if let Some(help) = did_you_mean(name, names) {
+        message = message.help(help);
+    }
     checker.check(
         names.contains(&name),
         key,
@@ -395,8 +408,8 @@ fn known(names: &[&str], name: &str, key: &str, checker: &mut Checker) {
     );
 }
 
-/// Heartbeats from other zones must not be too old when the next ones come.
-fn heartbeats(scenario: &Scenario, checker: &mut Checker) {
+/// Checks that the delay between zones does not make healthy servers look failed.
+fn check_heartbeat_delay(scenario: &Scenario, checker: &mut Checker) {
     let delay = scenario.network.between_zones.as_ref();
     let Some(oldest_ns) = delay.and_then(|delay| scenario.too_old_ns(delay)) else {
         return;
@@ -409,8 +422,8 @@ fn heartbeats(scenario: &Scenario, checker: &mut Checker) {
     checker.check(false, "network.between_zones", &["heartbeat"], message);
 }
 
-/// Checks whom `nodes.traffic` and `nodes.shift` name.
-fn traffic(scenario: &Scenario, checker: &mut Checker) {
+/// Checks that `nodes.traffic` and `nodes.shift` match the load balancers and their zones.
+fn check_traffic(scenario: &Scenario, checker: &mut Checker) {
     let nodes = &scenario.nodes;
     let first = nodes
         .traffic
@@ -430,10 +443,10 @@ fn traffic(scenario: &Scenario, checker: &mut Checker) {
     for (key, traffic) in first.into_iter().chain(later) {
         match traffic {
             TrafficWeights::ByNode(weights) => {
-                let (found, expected) = (weights.len(), nodes.count);
+                let (actual, expected) = (weights.len(), nodes.count);
                 let message =
-                    format_args!("has {found} weights; allowed: one for each of {expected} nodes");
-                checker.check(found == expected as usize, key, &["nodes.count"], message);
+                    format_args!("has {actual} weights; allowed: one for each of {expected} nodes");
+                checker.check(actual == expected as usize, key, &["nodes.count"], message);
             }
             TrafficWeights::ByZone(weights) => {
                 let names = scenario.zone_names();
@@ -442,7 +455,7 @@ fn traffic(scenario: &Scenario, checker: &mut Checker) {
                 checker.check(!names.is_empty(), key, &["nodes.count"], message);
                 for (zone, weight) in weights.iter().filter(|_| !names.is_empty()) {
                     let key = join(key, zone);
-                    known(&names, zone, &key, checker);
+                    check_zone_exists(&names, zone, &key, checker);
                     let has_node = nodes.by_zone.iter().any(|(name, n)| name == zone && *n > 0);
                     let message = "requests would enter where no load balancer is; \
                                    help: add one to nodes.count, or take this out";

@@ -1,38 +1,41 @@
-//! Collects values that can be read but are impossible.
+//! Validation of settings that were read successfully but are out of range or inconsistent.
 //!
-//! Each check names the keys that it depends on. If one of them could not be read or is wrong already, the check is
-//! skipped, so that one mistake gives one error.
+//! Each check names the keys that it depends on. It is skipped if one of them is already invalid,
+//! so that one mistake produces one error.
 
-use std::fmt;
-
-use super::error::ConfigError;
+use super::error::{ConfigError, ErrorMessage};
 use super::reader::join;
 use crate::base::time::Nanos;
 
+/// Collects validation errors while it descends through the tables of a scenario.
 #[derive(Default)]
 pub struct Checker {
+    /// Paths of the keys that could not be read or have failed a check.
     invalid: Vec<String>,
+    /// The errors recorded so far.
     pub errors: Vec<ConfigError>,
-    /// The table or key being checked.
+    /// Dotted path of the table or key being checked.
     path: String,
+    /// Scenario-wide values that range checks need.
     pub limits: Limits,
-    /// Names that stand for servers: of groups, and of zones that have some.
+    /// Names that select servers: those of server groups and of zones that have servers.
     pub names_of_servers: Vec<String>,
-    /// The same for load balancers: of zones.
+    /// Names that select load balancers: those of zones that have load balancers.
     pub names_of_nodes: Vec<String>,
 }
 
-/// Numbers of the whole scenario that ranges of single keys depend on.
+/// Scenario-wide values on which the ranges of individual keys depend.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// Intervals are at least this long [ns].
+    /// The control quantum, which is the shortest allowed interval.
     pub quantum_ns: Nanos,
-    /// Largest rate of requests [1/s].
+    /// Highest allowed request rate, per second.
     pub rate_max: f64,
+    /// Number of load balancers.
     pub nodes: u32,
-    /// Servers at the start.
+    /// Number of servers at the start of the run.
     pub servers: u64,
-    /// With those that faults add.
+    /// Number of servers including those that faults and autoscalers can add.
     pub servers_ever: u64,
 }
 
@@ -44,7 +47,7 @@ pub const SERVER_COUNTS: [&str; 3] = [
 ];
 
 impl Checker {
-    /// Skips checks that depend on the keys in `invalid`.
+    /// Creates a checker that skips every check that depends on a path in `invalid`.
     pub fn new(invalid: Vec<String>, limits: Limits) -> Self {
         Self {
             invalid,
@@ -53,7 +56,7 @@ impl Checker {
         }
     }
 
-    /// Runs `check` with paths below `key`.
+    /// Runs `check` with `key` appended to the current path.
     pub fn below(&mut self, key: &str, check: impl FnOnce(&mut Self)) {
         let length = self.path.len();
         self.path = join(&self.path, key);
@@ -61,34 +64,38 @@ impl Checker {
         self.path.truncate(length);
     }
 
-    /// Whether this key of the table, or a key above or below it, is wrong.
+    /// Returns whether `key`, one of its parents or one of its children is invalid. `key` is
+    /// relative to the current path.
     pub fn is_invalid(&self, key: &str) -> bool {
-        self.is_wrong(&join(&self.path, key))
+        self.is_path_invalid(&join(&self.path, key))
     }
 
-    /// The same for a whole path.
-    fn is_wrong(&self, path: &str) -> bool {
+    /// Returns whether the absolute `path`, one of its parents or one of its children is invalid.
+    fn is_path_invalid(&self, path: &str) -> bool {
         self.invalid
             .iter()
-            .any(|invalid| path.is_empty() || related(invalid, path))
+            .any(|invalid| path.is_empty() || paths_overlap(invalid, path))
     }
 
-    /// Adds an error of a key of the table (`""`: of the table itself) unless the check holds. `rests_on` names the
-    /// keys it depends on, in this table or with their whole path. For the message see [`ConfigError::from_message`].
-    pub fn check(&mut self, holds: bool, key: &str, rests_on: &[&str], message: impl fmt::Display) {
-        let is_wrong = |key: &&str| self.is_invalid(key) || self.is_wrong(key);
-        if holds || self.is_invalid(key) || rests_on.iter().any(is_wrong) {
+    /// Records an error for `key` unless `is_valid` is true.
+    ///
+    /// `key` is relative to the current path, and `""` means the current path itself. The check is
+    /// skipped if `key` or any key in `depends_on` is already invalid. Keys in `depends_on` can be
+    /// relative or absolute.
+    pub fn check(&mut self, is_valid: bool, key: &str, depends_on: &[&str], message: ErrorMessage) {
+        let is_invalid = |key: &&str| self.is_invalid(key) || self.is_path_invalid(key);
+        if is_valid || self.is_invalid(key) || depends_on.iter().any(is_invalid) {
             return;
         }
         let path = join(&self.path, key);
         self.errors
-            .push(ConfigError::from_message(&path, &message.to_string()));
+            .push(ConfigError::from_message(&path, message));
         self.invalid.push(path);
     }
 }
 
-/// Whether one of two dotted paths is the other or leads to it; `N` stands for any element of a list.
-fn related(a: &str, b: &str) -> bool {
+/// Returns whether one dotted path is a prefix of the other. `N` matches any list index.
+fn paths_overlap(a: &str, b: &str) -> bool {
     a.split('.')
         .zip(b.split('.'))
         .all(|(a, b)| a == b || a == "N" || b == "N")

@@ -1,15 +1,18 @@
-//! Kinds made of other kinds: options, tables, lists, and kinds with other texts in the list of keys.
+//! Value types that wrap other value types: options, tables, lists, and wrappers that change only
+//! the key reference.
 
 use super::checker::Checker;
-use super::error::ConfigError;
+use super::error::{ConfigError, ErrorKind};
 use super::kinds::Kind;
 use super::reader::{Item, Section, SettingsReader, enter, join, list};
 use super::settings::{Key, Keys, Settings, Written};
 use super::toml_tree::{Value, name};
 
-/// An `Option`. This word, or with `""` a missing key, stands for `None`.
+/// An `Option`. The first field is the word that stands for `None`, such as `"never"`. If it is
+/// empty, only a missing key means `None`.
 pub struct Or<K>(pub &'static str, pub K);
 
+/// Returns the value type for an `Option` that is `None` when the key is missing.
 pub const fn optional<K>(kind: K) -> Or<K> {
     Or("", kind)
 }
@@ -23,13 +26,14 @@ impl<T, K: Kind<T>> Kind<Option<T>> for Or<K> {
         if matches!(&item.node.value, Value::Text(text) if text == word) {
             return Some(None);
         }
-        let before = reader.errors.len();
+        let error_count = reader.errors.len();
         let read = kind.read(reader, item).map(Some);
         also_allow(
             word,
+            item,
             reader
                 .errors
-                .get_mut(before)
+                .get_mut(error_count)
                 .filter(|error| error.key == item.path),
         );
         read
@@ -56,10 +60,11 @@ impl<T, K: Kind<T>> Kind<Option<T>> for Or<K> {
     }
 }
 
-/// The error of a value that may also be this word.
-fn also_allow(word: &str, error: Option<&mut ConfigError>) {
+/// Extends an error about `item` to say that `word` is also allowed.
+fn also_allow(word: &str, item: &Item<'_>, error: Option<&mut ConfigError>) {
     let Some(error) = error else { return };
-    if error.problem.ends_with("not a text") {
+    // A string is not the wrong type here, because `word` is one.
+    if error.kind == ErrorKind::WrongType && matches!(item.node.value, Value::Text(_)) {
         error.problem = "unknown choice".into();
     }
     let also = error
@@ -69,7 +74,7 @@ fn also_allow(word: &str, error: Option<&mut ConfigError>) {
     error.allowed = Some(format!("\"{word}\"{also}"));
 }
 
-/// The rows from `first` on are those of a value that may also be this word.
+/// Extends the reference entries from index `first` on to say that `word` is also allowed.
 fn also_list(word: &str, key: Key, keys: &mut Vec<Key>, first: usize) {
     match (word, keys[first]) {
         ("", _) => {}
@@ -83,8 +88,8 @@ fn also_list(word: &str, key: Key, keys: &mut Vec<Key>, first: usize) {
     }
 }
 
-/// Everything but the list of keys is as for the kind in this field.
-macro_rules! as_inner {
+/// Forwards `read`, `write` and `check` to the value type in the given tuple field.
+macro_rules! forward_to_inner {
     ($inner:tt) => {
         fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
             self.$inner.read(reader, item)
@@ -100,11 +105,11 @@ macro_rules! as_inner {
     };
 }
 
-/// The same kind with another text for its range.
+/// Wraps a value type and replaces its description of the allowed values with the first field.
 pub struct Within<K>(pub &'static str, pub K);
 
 impl<T, K: Kind<T>> Kind<T> for Within<K> {
-    as_inner!(1);
+    forward_to_inner!(1);
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
         let first = keys.len();
@@ -113,22 +118,24 @@ impl<T, K: Kind<T>> Kind<T> for Within<K> {
     }
 }
 
-/// The same kind, with one row in the list of keys: this unit and range.
+/// Wraps a value type and collapses its key reference to one entry. The first two fields are the
+/// unit and the description of the allowed values.
 pub struct Brief<K>(pub &'static str, pub &'static str, pub K);
 
 impl<T, K: Kind<T>> Kind<T> for Brief<K> {
-    as_inner!(2);
+    forward_to_inner!(2);
 
     fn allowed(&self) -> (&'static str, String) {
         (self.0, self.1.into())
     }
 }
 
-/// The same kind with these words replaced in its documentation.
+/// Wraps a value type and applies `(old, new)` text replacements to the defaults and descriptions
+/// in its key reference.
 pub struct Reworded<K>(pub &'static [(&'static str, &'static str)], pub K);
 
 impl<T, K: Kind<T>> Kind<T> for Reworded<K> {
-    as_inner!(1);
+    forward_to_inner!(1);
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
         let first = keys.len();
@@ -145,6 +152,7 @@ impl<T, K: Kind<T>> Kind<T> for Reworded<K> {
     }
 }
 
+/// A nested table that is read into a [`Settings`] struct.
 pub struct Table;
 
 impl<T: Settings + Default> Kind<T> for Table {
@@ -169,7 +177,7 @@ impl<T: Settings + Default> Kind<T> for Table {
     }
 }
 
-/// A list of tables.
+/// An array of tables, each read into a [`Settings`] struct.
 pub struct Tables;
 
 impl<T: Settings + Default> Kind<Vec<T>> for Tables {
@@ -197,7 +205,7 @@ impl<T: Settings + Default> Kind<Vec<T>> for Tables {
     }
 }
 
-/// A table whose keys are names of the user, each with a value of this kind.
+/// A table with user-chosen keys whose values all have the wrapped type.
 pub struct ByName<K>(pub K);
 
 impl<T, K: Kind<T>> Kind<Vec<(String, T)>> for ByName<K> {
@@ -234,6 +242,7 @@ impl<T, K: Kind<T>> Kind<Vec<(String, T)>> for ByName<K> {
     }
 }
 
+/// An array whose elements all have the wrapped type.
 pub struct Several<K>(pub K);
 
 impl<T, K: Kind<T>> Kind<Vec<T>> for Several<K> {
@@ -243,7 +252,7 @@ impl<T, K: Kind<T>> Kind<Vec<T>> for Several<K> {
                 Some("write [\"refused\"], say".into());
             return None;
         };
-        let one = |node| {
+        let read_element = |node| {
             self.0.read(
                 reader,
                 &Item {
@@ -252,7 +261,7 @@ impl<T, K: Kind<T>> Kind<Vec<T>> for Several<K> {
                 },
             )
         };
-        nodes.iter().map(one).collect()
+        nodes.iter().map(read_element).collect()
     }
 
     fn write(&self, values: &mut Vec<T>) -> Written {

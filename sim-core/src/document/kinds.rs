@@ -1,4 +1,5 @@
-//! Kinds of values. Each reads, writes, checks and documents the value of a key.
+//! The [`ValueType`] trait and the scalar value types: strings, booleans, durations, numbers and
+//! rates.
 
 use std::ops::{Bound, RangeBounds};
 
@@ -9,25 +10,29 @@ use super::checker::Checker;
 use super::reader::{Item, SettingsReader};
 use super::settings::{Key, Written};
 use super::toml_tree::Value;
-use super::units::{DURATION_NS_MAX, RATE_FORM, RawRate, format_duration, parse_rate};
+use super::error::ErrorMessage;
+use super::units::{DURATION_NS_MAX, RawRate, format_duration, parse_rate};
 use super::values;
 use crate::base::time::Nanos;
 
+/// Describes how a setting of Rust type `T` is read, written, validated and documented.
 pub trait Kind<T> {
-    /// Returns `None` after reporting why the value cannot be read.
+    /// Reads the value of `item`. On failure, records an error in `reader` and returns `None`.
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T>;
 
+    /// Serializes `value`. The reference is mutable only because
+    /// [`KeyVisitor`](super::prelude::KeyVisitor) requires it.
     fn write(&self, value: &mut T) -> Written;
 
-    /// Reports what is out of range.
+    /// Records an error in the checker if the value is out of range.
     fn check(&self, _value: &mut T, _checker: &mut Checker) {}
 
-    /// Unit and range.
+    /// Returns the unit and a description of the allowed values, in that order.
     fn allowed(&self) -> (&'static str, String) {
         ("", String::new())
     }
 
-    /// Adds the rows of `lbsim list keys`.
+    /// Appends the key's entries for `lbsim list keys`.
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
         let (unit, range) = self.allowed();
         keys.push(Key {
@@ -38,7 +43,7 @@ pub trait Kind<T> {
     }
 }
 
-/// A text that is not empty, and its range in the list of keys.
+/// A non-empty string. The field describes the allowed values in the key reference.
 pub struct Text(pub &'static str);
 
 impl Kind<String> for Text {
@@ -59,7 +64,7 @@ impl Kind<String> for Text {
     }
 }
 
-/// A word for each value.
+/// One of a fixed set of words, each paired with the value that it stands for.
 pub struct Words<T: 'static>(pub &'static [(&'static str, T)]);
 
 impl<T: Copy + PartialEq> Kind<T> for Words<T> {
@@ -72,7 +77,7 @@ impl<T: Copy + PartialEq> Kind<T> for Words<T> {
     }
 
     fn write(&self, value: &mut T) -> Written {
-        let word = self.0.iter().find(|(_, meant)| meant == value);
+        let word = self.0.iter().find(|(_, candidate)| candidate == value);
         word.map_or(Written::Nothing, |(word, _)| Written::text(word))
     }
 
@@ -88,11 +93,15 @@ impl<T: Copy + PartialEq> Kind<T> for Words<T> {
     }
 }
 
-/// Any other value: unit, range, and how it is read and written.
+/// A value type defined by a pair of functions.
 pub struct Special<T>(
+    /// Unit shown in the key reference.
     pub &'static str,
+    /// Description of the allowed values.
     pub &'static str,
+    /// Reads a value.
     pub fn(&mut SettingsReader<'_>, &Item<'_>) -> Option<T>,
+    /// Writes a value.
     pub fn(&T) -> Written,
 );
 
@@ -110,22 +119,28 @@ impl<T> Kind<T> for Special<T> {
     }
 }
 
-#[expect(non_upper_case_globals, reason = "other kinds are types")]
+/// A boolean.
+#[expect(non_upper_case_globals, reason = "used like the value types that are unit structs")]
 pub const Flag: Special<bool> = Special("", "true, false", values::flag, |flag| {
     Written::Value(flag.to_string())
 });
 
-/// A duration [ns], by the least that it may be.
+/// A duration in nanoseconds. The variant sets the lower bound.
 #[derive(PartialEq)]
 pub enum Time {
+    /// Zero or more.
     Zero,
+    /// More than zero.
     Positive,
+    /// At least one control quantum.
     Quantum,
 }
 
+/// A duration that may be zero.
 pub const TIME: Time = Time::Zero;
+/// A duration above zero.
 pub const POSITIVE_TIME: Time = Time::Positive;
-/// Between events at multiples of the quantum.
+/// The interval between events that happen on quantum boundaries. It is at least one quantum.
 pub const INTERVAL: Time = Time::Quantum;
 
 impl Kind<Nanos> for Time {
@@ -142,13 +157,13 @@ impl Kind<Nanos> for Time {
         let is_positive = ns > 0 || *self != Self::Positive;
         checker.check(is_positive, "", &[], "must be above 0");
         checker.check(ns <= DURATION_NS_MAX, "", &[], "is longer than 146 years");
-        let is_long = ns >= quantum_ns.max(1) || *self != Self::Quantum;
+        let is_long_enough = ns >= quantum_ns.max(1) || *self != Self::Quantum;
         let message = format_args!(
             "is too short: it happens on boundaries of the control quantum; allowed: at least {}; \
              help: raise it, or write a shorter engine.quantum",
             format_duration(quantum_ns)
         );
-        checker.check(is_long, "", &["engine", "network"], message);
+        checker.check(is_long_enough, "", &["engine", "network"], message);
     }
 
     fn allowed(&self) -> (&'static str, String) {
@@ -161,7 +176,7 @@ impl Kind<Nanos> for Time {
     }
 }
 
-/// Parameters of distributions are real numbers of nanoseconds; a file has whole ones.
+/// Distribution parameters are stored as `f64` nanoseconds, but files hold whole nanoseconds.
 impl Kind<f64> for Time {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
         values::duration(reader, item).map(|ns| ns as f64)
@@ -180,32 +195,34 @@ impl Kind<f64> for Time {
     }
 }
 
+/// An integer within inclusive bounds. Created by [`count`].
 pub struct Count {
-    least: u64,
-    most: u64,
+    min: u64,
+    max: u64,
     unit: &'static str,
 }
 
-/// A whole number in this range.
+/// Returns the value type for integers in `range`, whose bounds must be inclusive or open.
 pub fn count(range: impl RangeBounds<u64>) -> Count {
-    let least = if let Bound::Included(&least) = range.start_bound() {
-        least
+    let min = if let Bound::Included(&min) = range.start_bound() {
+        min
     } else {
         0
     };
-    let most = if let Bound::Included(&most) = range.end_bound() {
-        most
+    let max = if let Bound::Included(&max) = range.end_bound() {
+        max
     } else {
         u64::MAX
     };
     Count {
-        least,
-        most,
+        min,
+        max,
         unit: "",
     }
 }
 
 impl Count {
+    /// Sets the unit shown in the key reference.
     #[must_use]
     pub const fn of(self, unit: &'static str) -> Self {
         Self { unit, ..self }
@@ -214,18 +231,18 @@ impl Count {
 
 impl<T: Copy + Into<u64> + TryFrom<u64>> Kind<T> for Count {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
-        let Value::Whole(whole) = item.node.value else {
+        let Value::Whole(integer) = item.node.value else {
             reader.refuse_type(item, "a whole number");
             return None;
         };
-        let count = whole.and_then(|whole| T::try_from(u64::try_from(whole).ok()?).ok());
+        let count = integer.and_then(|integer| T::try_from(u64::try_from(integer).ok()?).ok());
         if count.is_none() {
-            let most = if T::try_from(u64::MAX).is_ok() {
+            let max = if T::try_from(u64::MAX).is_ok() {
                 u64::MAX
             } else {
                 u32::MAX.into()
             };
-            let allowed = format!("a whole number, 0 to {most}");
+            let allowed = format!("a whole number, 0 to {max}");
             reader.refuse(item, "is out of range").allowed = Some(allowed);
         }
         count
@@ -236,71 +253,77 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> Kind<T> for Count {
     }
 
     fn check(&self, value: &mut T, checker: &mut Checker) {
-        let fine = (self.least..=self.most).contains(&(*value).into());
+        let is_in_range = (self.min..=self.max).contains(&(*value).into());
         let (_, range) = Kind::<T>::allowed(self);
         let message = format_args!("is out of range; allowed: a whole number, {range}");
-        checker.check(fine, "", &[], message);
+        checker.check(is_in_range, "", &[], message);
     }
 
     fn allowed(&self) -> (&'static str, String) {
-        let Self { least, most, unit } = *self;
-        let most = if most == u64::MAX {
+        let Self { min, max, unit } = *self;
+        let max = if max == u64::MAX {
             "or more".to_owned()
         } else {
-            format!("to {most}")
+            format!("to {max}")
         };
-        (unit, format!("{least} {most}"))
+        (unit, format!("{min} {max}"))
     }
 }
 
+/// A floating-point number within bounds. Created by [`above`] or [`at_least`].
 pub struct Number {
     low: f64,
-    is_above: bool,
+    excludes_low: bool,
     high: f64,
-    is_below: bool,
+    excludes_high: bool,
     unit: &'static str,
 }
 
+/// Returns the value type for numbers greater than `low`.
 pub const fn above(low: f64) -> Number {
     Number {
         low,
-        is_above: true,
+        excludes_low: true,
         high: f64::MAX,
-        is_below: false,
+        excludes_high: false,
         unit: "",
     }
 }
 
+/// Returns the value type for numbers greater than or equal to `low`.
 pub const fn at_least(low: f64) -> Number {
     Number {
-        is_above: false,
+        excludes_low: false,
         ..above(low)
     }
 }
 
 impl Number {
+    /// Sets an inclusive upper bound.
     #[must_use]
     pub const fn to(self, high: f64) -> Self {
         Self { high, ..self }
     }
 
+    /// Sets an exclusive upper bound.
     #[must_use]
     pub const fn below(self, high: f64) -> Self {
         Self {
             high,
-            is_below: true,
+            excludes_high: true,
             ..self
         }
     }
 
+    /// Sets the unit shown in the key reference.
     #[must_use]
     pub const fn of(self, unit: &'static str) -> Self {
         Self { unit, ..self }
     }
 
     fn contains(&self, value: f64) -> bool {
-        (value > self.low || (value >= self.low && !self.is_above))
-            && (value < self.high || (value <= self.high && !self.is_below))
+        (value > self.low || (value >= self.low && !self.excludes_low))
+            && (value < self.high || (value <= self.high && !self.excludes_high))
     }
 }
 
@@ -310,7 +333,7 @@ impl Kind<f64> for Number {
     }
 
     fn write(&self, value: &mut f64) -> Written {
-        // `?` writes all digits, so the same number is read back.
+        // `Debug` prints every digit, so reading the text back gives the same number.
         Written::Value(format!("{value:?}"))
     }
 
@@ -322,13 +345,13 @@ impl Kind<f64> for Number {
     fn allowed(&self) -> (&'static str, String) {
         let Self {
             low,
-            is_above,
+            excludes_low,
             high,
-            is_below,
+            excludes_high,
             unit,
         } = *self;
-        let below = if is_below { "below " } else { "" };
-        let range = match (is_above, high >= f64::MAX) {
+        let below = if excludes_high { "below " } else { "" };
+        let range = match (excludes_low, high >= f64::MAX) {
             (true, true) => format!("above {low}"),
             (false, true) => format!("{low} or more"),
             (true, false) => format!("above {low}, to {below}{high}"),
@@ -338,7 +361,7 @@ impl Kind<f64> for Number {
     }
 }
 
-/// A number stored in millionths.
+/// Stores the number as an integer in parts per million.
 impl Kind<u32> for Number {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
         let number = values::number(reader, item)?;
@@ -362,37 +385,44 @@ impl Kind<u32> for Number {
     }
 }
 
-/// What is counted per time; unit and range in the list of keys; the range [1/s].
-pub struct Rate(
-    pub &'static str,
-    pub &'static str,
-    pub &'static str,
-    pub Number,
-);
+/// A rate such as `"1000/s"`, stored per second.
+pub struct Rate {
+    /// Plural noun for what is counted, used in error messages.
+    pub counts: &'static str,
+    /// Unit shown in the key reference.
+    pub unit: &'static str,
+    /// Description of the allowed values in the key reference.
+    pub range_text: &'static str,
+    /// Allowed values, per second.
+    pub range: Number,
+    /// Whether the rate can also be written as a percentage of the fleet's capacity.
+    pub accepts_percent: bool,
+}
 
-/// Also a share of the fleet's capacity.
-pub const REQUEST_RATE: Rate = Rate(
-    "requests",
-    "requests/time or %",
-    "above 0, to 1e9/s a node",
-    above(0.0),
-);
+/// A request rate, written per unit of time or as a percentage of the fleet's capacity.
+pub const REQUEST_RATE: Rate = Rate {
+    counts: "requests",
+    unit: "requests/time or %",
+    range_text: "above 0, to 1e9/s a node",
+    range: above(0.0),
+    accepts_percent: true,
+};
 
 impl Kind<f64> for Rate {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
-        let (of, has_shares) = (self.0, self.1.ends_with('%'));
+        let Self { counts, accepts_percent, .. } = *self;
         let (problem, fix) = match &item.node.value {
             Value::Text(text) => match parse_rate(text) {
                 Ok(RawRate::PerSecond(rate)) => return Some(rate),
-                Ok(RawRate::Percent(_)) if has_shares && reader.capacity_per_s.is_none() => {
+                Ok(RawRate::Percent(_)) if accepts_percent && reader.capacity_per_s.is_none() => {
                     let problem = "is a share of a capacity that depends on what servers remember";
                     let fix = "write \"10/s\", say: `lbsim check` then says the capacity";
                     (problem.to_owned(), Some(fix.to_owned()))
                 }
-                Ok(RawRate::Percent(percent)) if has_shares => {
+                Ok(RawRate::Percent(percent)) if accepts_percent => {
                     return Some(percent / 100.0 * reader.capacity_per_s.unwrap_or_default());
                 }
-                Ok(RawRate::Percent(_)) => (format!("is no rate of {of}, but a share"), None),
+                Ok(RawRate::Percent(_)) => (format!("is no rate of {counts}, but a share"), None),
                 Err(reason) => (format!("not a rate: {reason}"), None),
             },
             Value::Whole(Some(n)) => (
@@ -402,11 +432,11 @@ impl Kind<f64> for Rate {
             _ => ("must be a rate in quotes".into(), None),
         };
         let error = reader.refuse(item, problem);
-        let form = RATE_FORM.split(" or ").next().unwrap_or_default();
-        error.allowed = Some(if has_shares {
-            RATE_FORM.into()
+        let per_time = format!("{counts} in time (\"1000/s\", \"2.5/ms\", \"600/min\")");
+        error.allowed = Some(if accepts_percent {
+            format!("{per_time} or a share of the fleet's capacity (\"70%\")")
         } else {
-            form.replace("requests", of)
+            per_time
         });
         error.fix = fix;
         None
@@ -417,25 +447,25 @@ impl Kind<f64> for Rate {
     }
 
     fn check(&self, rate: &mut f64, checker: &mut Checker) {
-        // A share depends on the capacity of the servers.
-        let rests_on = if self.1.ends_with('%') {
+        // A percentage depends on the capacity of the servers.
+        let depends_on = if self.accepts_percent {
             &["nodes.count", "servers"][..]
         } else {
             &[]
         };
         let message = format_args!(
             "is out of range; allowed: {}",
-            Kind::<f64>::allowed(&self.3).1
+            Kind::<f64>::allowed(&self.range).1
         );
-        checker.check(self.3.contains(*rate), "", rests_on, message);
-        let most = checker.limits.rate_max;
+        checker.check(self.range.contains(*rate), "", depends_on, message);
+        let max_rate = checker.limits.rate_max;
         let message = format_args!(
-            "no node can receive that: its clock ticks in nanoseconds; allowed: above 0, to {most}/s"
+            "no node can receive that: its clock ticks in nanoseconds; allowed: above 0, to {max_rate}/s"
         );
-        checker.check(*rate <= most, "", rests_on, message);
+        checker.check(*rate <= max_rate, "", depends_on, message);
     }
 
     fn allowed(&self) -> (&'static str, String) {
-        (self.1, self.2.into())
+        (self.unit, self.range_text.into())
     }
 }

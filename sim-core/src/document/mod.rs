@@ -1,23 +1,27 @@
-//! Reads settings files. Every value knows its place in the text, unknown keys are errors, and all errors are reported
-//! at once.
+//! Reads, validates, writes and documents TOML settings files such as scenarios and sweeps.
 //!
-//! [`parse_file`] makes a tree of [`Node`]s. A [`SettingsReader`] collects errors while [`Section`]s take values out of
-//! the tree. [`settings`] declares settings, so that reading, writing and checking follow from one place.
+//! Every value keeps its location in the source text, unknown keys are errors, and all errors in a
+//! file are reported together.
+//!
+//! [`parse_file`] turns text into a tree of [`TomlNode`]s. A [`Section`] reads the values of one
+//! table from that tree, and a [`SettingsReader`] collects the errors. Most code uses neither
+//! directly: the [`settings!`](crate::settings!) macro generates the reader, writer, range checks
+//! and key reference from one declaration.
 
-pub mod checker; // values that are impossible
-pub mod compounds; // kinds made of kinds
-pub mod error; // what is wrong, and where
-pub mod kinds; // values by kind
-pub mod one_of; // enums
-pub mod overrides; // --set key=value
+pub mod checker;
+pub mod compounds;
+pub mod error;
+pub mod kinds;
+pub mod one_of;
+pub mod overrides;
 pub mod prelude;
-pub mod reader; // tables out of the tree
-pub mod settings; // all of it from one declaration
-pub mod suggest; // did you mean
-pub mod tables; // dotted keys in plain tables
-pub mod toml_tree; // what is written, and where
-pub mod units; // texts with a unit
-pub mod values; // values out of the tree // what declarations need
+pub mod reader;
+pub mod settings;
+pub mod suggest;
+pub mod tables;
+pub mod toml_tree;
+pub mod units;
+pub mod values;
 
 pub use overrides::{Overlay, segments, with_policy};
 pub use reader::{Item, Section, SettingsReader, Texts, covers, join, list};

@@ -1,4 +1,7 @@
-//! Enums of settings. One copy of the code serves all of them: a copy for each would be a tenth of the program.
+//! Reads, writes and documents enums declared with `settings!`.
+//!
+//! The functions take `dyn Alternatives`, because one copy per enum would make up about a tenth of
+//! the binary.
 
 use super::checker::Checker;
 use super::kinds::Kind;
@@ -7,52 +10,55 @@ use super::settings::{Key, Keys, Written};
 use super::toml_tree::Value;
 use super::values;
 
-/// An enum of settings. A file names one variant.
+/// An enum of which a settings file selects one variant by name.
 pub trait Alternatives {
-    /// The first variant with its defaults.
+    /// Returns the first variant with its default values.
     fn first() -> Self
     where
         Self: Sized;
 
-    /// The names of all variants.
+    /// Returns the names of all variants.
     fn words(&self) -> &'static [&'static str];
 
-    /// Changes to the variant with this name and its defaults.
+    /// Replaces `self` with the variant called `name`, with its default values.
     fn choose(&mut self, name: &str);
 
+    /// Returns the name of the current variant.
     fn word(&self) -> &'static str;
 
-    /// The documentation of this variant.
+    /// Returns the doc comment of the current variant.
     fn about(&self) -> &'static str;
 
-    /// Visits the key of this variant, if it has a value.
+    /// Visits the keys of the current variant. A plain word has none.
     fn chosen(&mut self, keys: &mut Keys<'_, '_, '_>);
 }
 
-/// Visits all variants with their defaults. `value` is then the same variant as before, with its defaults.
+/// Calls `visit` with each variant and its default values.
+///
+/// Afterwards `value` is the original variant, but its fields are reset to their defaults.
 pub fn for_each_variant(
     value: &mut dyn Alternatives,
     visit: &mut dyn FnMut(&mut dyn Alternatives),
 ) {
-    let present = value.word();
+    let original = value.word();
     for word in value.words() {
         value.choose(word);
         visit(value);
     }
-    value.choose(present);
+    value.choose(original);
 }
 
-/// An enum of settings: a word, or a table with one key.
+/// The value type of an enum, written as a word or as a table with exactly one key.
 pub struct OneOf;
 
 impl<T: Alternatives> Kind<T> for OneOf {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
         let mut value = T::first();
-        read_one(&mut value, reader, item).then_some(value)
+        read_variant(&mut value, reader, item).then_some(value)
     }
 
     fn write(&self, value: &mut T) -> Written {
-        write_one(value)
+        write_variant(value)
     }
 
     fn check(&self, value: &mut T, checker: &mut Checker) {
@@ -60,23 +66,23 @@ impl<T: Alternatives> Kind<T> for OneOf {
     }
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
-        list_one(&mut T::first(), key, keys);
+        list_variants(&mut T::first(), key, keys);
     }
 }
 
-/// The variants that a file has as a single word.
+/// Returns the names of the variants that can be written as a plain word.
 fn single_words(value: &mut dyn Alternatives) -> Vec<&'static str> {
     let mut words = Vec::new();
     for_each_variant(value, &mut |variant| {
-        if matches!(write_one(variant), Written::Value(_)) {
+        if matches!(write_variant(variant), Written::Value(_)) {
             words.push(variant.word());
         }
     });
     words
 }
 
-/// Returns whether there was no error.
-fn read_one(
+/// Reads the variant that `item` selects into `value`. Returns `false` for an unknown word.
+fn read_variant(
     value: &mut dyn Alternatives,
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
@@ -96,7 +102,7 @@ fn read_one(
     true
 }
 
-fn write_one(value: &mut dyn Alternatives) -> Written {
+fn write_variant(value: &mut dyn Alternatives) -> Written {
     let keys = Keys::written(|keys| value.chosen(keys));
     let is_empty = |(_, table): &(String, Written)| *table == Written::Table(Vec::new());
     match value.word() {
@@ -106,7 +112,7 @@ fn write_one(value: &mut dyn Alternatives) -> Written {
     }
 }
 
-fn list_one(value: &mut dyn Alternatives, key: Key, keys: &mut Vec<Key>) {
+fn list_variants(value: &mut dyn Alternatives, key: Key, keys: &mut Vec<Key>) {
     let words = single_words(value);
     if !words.is_empty() {
         let more = match value.words().len() - words.len() {
@@ -123,7 +129,7 @@ fn list_one(value: &mut dyn Alternatives, key: Key, keys: &mut Vec<Key>) {
 }
 
 impl Keys<'_, '_, '_> {
-    /// Visits an enum whose words are keys of this table.
+    /// Visits an enum whose variant names are keys of the current table.
     pub fn one_of(&mut self, value: &mut dyn Alternatives) {
         match self {
             Self::Read(reader, section) => {
@@ -149,7 +155,7 @@ impl Keys<'_, '_, '_> {
                         }
                         value.chosen(self);
                     }
-                    // The unknown key may be a misspelt word.
+                    // An unknown key may be a misspelled variant name, and is reported separately.
                     [] if section.unknown().next().is_some() => {}
                     [] => self.refuse("nothing is chosen: it is not clear what holds", &allowed),
                     _ => self.refuse(

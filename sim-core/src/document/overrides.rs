@@ -1,20 +1,20 @@
-//! Values laid over the tree of a scenario file before it is checked: those of a sweep, and overrides such as
-//! `servers.0.capacity=8`.
+//! Applies sweep values and command-line overrides, such as `servers.0.capacity=8`, to a parsed
+//! scenario file before it is read.
 
 use super::error::{ConfigError, Origin};
 use super::reader::{covers, join};
 use super::toml_tree::{Entry, Node, Place, Text, Value, parse_override};
 
-/// Deepest key an override may name.
-const SEGMENTS_MAX: usize = 12;
+/// Maximum number of segments in an override's key.
+const MAX_SEGMENTS: usize = 12;
 
-/// Another word for the key `policy`.
+/// An alias of the `policy` key.
 pub const SYSTEM: &str = "system";
 
-/// Keys whose value may be a text, and the key of the table that it stands for.
+/// Pairs of an outer and an inner key for which `outer = "x"` is short for `outer.inner = "x"`.
 const SHORT_FORMS: [(&str, &str); 1] = [("calls", "fleet")];
 
-/// The key that a text at `key` is the value of, in a table in its place; `None` if it stands for none.
+/// Returns the inner key that a string at `key` is shorthand for, if `key` has a shorthand.
 pub fn key_of_text(key: &str) -> Option<&'static str> {
     SHORT_FORMS
         .iter()
@@ -22,7 +22,7 @@ pub fn key_of_text(key: &str) -> Option<&'static str> {
         .map(|(_, long)| *long)
 }
 
-/// Makes the text at such a key the table that it stands for.
+/// Expands a shorthand such as `calls = "db"` to the table `calls = { fleet = "db" }`.
 pub fn spell_out(Entry { key, node, .. }: &mut Entry) {
     if let (Value::Text(_), Some(long)) = (&node.value, key_of_text(key)) {
         let (key, key_place) = (long.to_owned(), node.place.clone());
@@ -34,7 +34,7 @@ pub fn spell_out(Entry { key, node, .. }: &mut Entry) {
     }
 }
 
-/// A dotted key with `policy` in place of [`SYSTEM`].
+/// Returns the dotted `key` with a leading [`SYSTEM`] replaced by `policy`.
 pub fn with_policy(key: &str) -> String {
     if covers(SYSTEM, key) {
         key.replacen(SYSTEM, "policy", 1)
@@ -43,14 +43,15 @@ pub fn with_policy(key: &str) -> String {
     }
 }
 
-/// An override as the user wrote it; its places count in this text.
+/// Formats an override as `key=value`. Spans in its errors are relative to this text.
 pub(crate) fn written(key: &str, value: &str) -> String {
     format!("{key}={value}")
 }
 
-/// Lays one override over the tree, or returns why that is impossible. Later ones win.
-pub(crate) fn apply(root: &mut Node, number: usize, key: &str, value: &str) -> Option<ConfigError> {
-    let text = Text::Override(number);
+/// Applies the override with the given `index` to the tree, replacing any earlier value. Returns an
+/// error if it cannot be applied.
+pub(crate) fn apply(root: &mut Node, index: usize, key: &str, value: &str) -> Option<ConfigError> {
+    let text = Text::Override(index);
     let key_place = &Place {
         text,
         span: 0..key.len(),
@@ -68,7 +69,7 @@ pub(crate) fn apply(root: &mut Node, number: usize, key: &str, value: &str) -> O
         ),
         Err(problem) => {
             let span = Some(start..start + value.len());
-            // Shells take quotes away, and make several words of `{a,b}`.
+            // Shells strip quotes and expand `{a,b}` into several words.
             let fix = format!(
                 "write it as in a file, and all of it in single quotes: --set '{key}={{ name = \"text\" }}'"
             );
@@ -84,17 +85,21 @@ pub(crate) fn apply(root: &mut Node, number: usize, key: &str, value: &str) -> O
     }
 }
 
-/// A value of a sweep file, or of an override.
+/// A value from a sweep file or an override, and the scenario key that it sets.
 #[derive(Clone, Copy, Debug)]
 pub struct Overlay<'a> {
-    /// The dotted key of the scenario.
+    /// Dotted path of the scenario key.
     pub key: &'a str,
+    /// Where the key is written.
     pub key_place: &'a Place,
+    /// The new value.
     pub value: &'a Node,
 }
 
-/// Splits a dotted key at dots outside of double quotes; `None` if a part is empty or there are too many. Between quotes, a
-/// backslash stands before a quote or another one.
+/// Splits a dotted key at the dots outside double quotes. Inside quotes, a backslash escapes the
+/// next character.
+///
+/// Returns `None` if a quote is unclosed, a segment is empty or there are too many segments.
 pub fn segments(key: &str) -> Option<Vec<String>> {
     let mut segments = vec![String::new()];
     let mut quoted = false;
@@ -108,12 +113,12 @@ pub fn segments(key: &str) -> Option<Vec<String>> {
         }
     }
     let usable =
-        !quoted && segments.len() <= SEGMENTS_MAX && segments.iter().all(|s| !s.is_empty());
+        !quoted && segments.len() <= MAX_SEGMENTS && segments.iter().all(|s| !s.is_empty());
     usable.then_some(segments)
 }
 
-/// `policy = "a"` and `policy = ["a", "b"]` stand for a table of each name.
-fn tables(names: &Node) -> Option<Vec<Entry>> {
+/// Expands `policy = "a"` or `policy = ["a", "b"]` to one empty table per name.
+fn policy_tables(names: &Node) -> Option<Vec<Entry>> {
     let names = match &names.value {
         Value::List(names) => &names[..],
         Value::Text(_) => std::slice::from_ref(names),
@@ -136,18 +141,19 @@ fn tables(names: &Node) -> Option<Vec<Entry>> {
     names.iter().map(table).collect()
 }
 
-/// The value of `policy` instead of `old`. Names choose policies: what is set for these stays.
-fn chosen(old: &Node, new: Node) -> Node {
-    let (Value::Table(set), Some(mut tables)) = (&old.value, tables(&new)) else {
+/// Returns the value of `policy` after `new` overrides `old`. If `new` lists policy names, the
+/// parameters that `old` sets for those policies are kept.
+fn override_policies(old: &Node, new: Node) -> Node {
+    let (Value::Table(existing), Some(mut tables)) = (&old.value, policy_tables(&new)) else {
         return new;
     };
-    let mut is_set = false;
+    let mut keeps_parameters = false;
     for entry in &mut tables {
-        if let Some(known) = set.iter().find(|known| known.key == entry.key) {
-            (is_set, entry.node) = (true, known.node.clone());
+        if let Some(known) = existing.iter().find(|known| known.key == entry.key) {
+            (keeps_parameters, entry.node) = (true, known.node.clone());
         }
     }
-    if is_set {
+    if keeps_parameters {
         Node {
             value: Value::Table(tables),
             ..new
@@ -157,8 +163,11 @@ fn chosen(old: &Node, new: Node) -> Node {
     }
 }
 
-/// Puts a value at its key, or returns why that is impossible. Tables on the way are created. They replace other values: the type check that follows names
-/// the override.
+/// Stores the overlay's value at its key. Returns an error if the key is malformed or a list index
+/// is out of range.
+///
+/// Missing parent tables are created. A scalar in the way is replaced by a table, and the type
+/// error that results later points at the override.
 pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Option<ConfigError> {
     let Overlay {
         key,
@@ -184,7 +193,7 @@ pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Opti
         if depth == 1
             && segments[0] == "policy"
             && matches!(target.value, Value::List(_))
-            && let Some(tables) = tables(target)
+            && let Some(tables) = policy_tables(target)
         {
             target.value = Value::Table(tables);
         }
@@ -231,7 +240,7 @@ pub(crate) fn set(root: &mut Node, overlay: Overlay<'_>, origin: Origin) -> Opti
         };
     }
     *target = if segments == ["policy"] {
-        chosen(target, value.clone())
+        override_policies(target, value.clone())
     } else {
         value.clone()
     };

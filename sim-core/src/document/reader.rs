@@ -1,65 +1,80 @@
-//! Takes tables out of the tree, and collects the errors of the file.
+//! Reads tables from a parsed settings file and collects the errors.
 //!
-//! A value that cannot be read is replaced by a placeholder, so that the rest of the file is still read.
-//! [`SettingsReader::invalid`] lists the keys of placeholders: no check reports them.
+//! A value that cannot be read is replaced by a placeholder, so that the rest of the file can still
+//! be read. [`SettingsReader::invalid`] lists those keys, and validation skips them.
 
 use std::collections::BTreeMap;
 use std::iter::successors;
 
-use super::error::{ConfigError, Origin};
+use super::error::{ConfigError, ErrorKind, Origin};
 use super::suggest::nearest;
 use super::toml_tree::{Entry, Node, Place, Text, Value};
 
-/// Longest piece of the text quoted in an error [characters].
-const FOUND_CHARS_MAX: usize = 60;
+/// Maximum number of source characters quoted in an error.
+const MAX_QUOTED_CHARS: usize = 60;
 
-/// The problem of a key that does not exist where it stands.
-pub const UNKNOWN_KEY: &str = "unknown key";
-
-/// Returns the text of a file that a scenario names.
+/// A callback that returns the contents of a file named in a scenario, or an error message.
 pub type ReadFile<'a> = dyn Fn(&str) -> Result<String, String> + 'a;
 
+/// The state shared while one settings file is read: errors, source locations, and values that
+/// later keys depend on.
 #[derive(Default)]
 pub struct SettingsReader<'a> {
-    /// `None`: no file may be named.
+    /// Loads files that the settings refer to. `None` forbids such references.
     pub read: Option<&'a ReadFile<'a>>,
+    /// The errors recorded so far.
     pub errors: Vec<ConfigError>,
     /// Keys whose value is a placeholder.
     pub invalid: Vec<String>,
-    /// Where each key and its value are written.
-    places: BTreeMap<String, (Place, Place)>,
+    /// The location of each key and of its value, by dotted path.
+    locations: BTreeMap<String, (Place, Place)>,
     texts: Texts<'a>,
-    /// What 100 % of a rate stands for [1/s]; `None`: it depends on what servers remember.
+    /// The request rate that `"100%"` stands for. `None` if it depends on the servers' cache hit
+    /// ratio.
     pub capacity_per_s: Option<f64>,
-    /// Metrics that the file may name; `None`: any.
+    /// Metric names that the file may use. `None` accepts any name.
     pub metrics: Option<&'a [&'a str]>,
-    /// Keys that a table of a policy may hold for its load balancers.
+    /// Load balancer keys that a `[policy.NAME]` table may set besides the policy's parameters.
     pub of_balancers: &'a [&'static str],
-    /// Tables that others may refer to by name.
+    /// Server group tables by name, for faults that copy a group.
     pub named: BTreeMap<String, Node>,
-    /// What calls of each fleet behind cost.
-    pub calls: BTreeMap<String, [f64; 2]>,
-    /// Names of the kinds of requests.
+    /// The cost of calling each dependency, by name.
+    pub calls: BTreeMap<String, CallCost>,
+    /// Names of the request kinds.
     pub kinds: Vec<String>,
 }
 
-/// The texts that places are in.
+/// What a caller needs to know about a dependency to estimate its capacity.
+#[derive(Clone, Copy, Debug)]
+pub struct CallCost {
+    /// Mean latency of a call when nothing is queued.
+    pub latency_ns: f64,
+    /// Calls per second that the dependency can serve.
+    pub capacity_per_s: f64,
+}
+
+/// The source texts that locations point into.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Texts<'a> {
+    /// The scenario file.
     pub file: &'a str,
+    /// The sweep file, or an empty string.
     pub overlay: &'a str,
-    /// As `key=value`.
+    /// The command-line overrides, each as `key=value`.
     pub overrides: &'a [String],
 }
 
+/// A value in the tree together with its path.
 #[derive(Clone, Debug)]
 pub struct Item<'t> {
-    /// Dotted path.
+    /// Dotted path of the value.
     pub path: String,
+    /// The value and its location.
     pub node: &'t Node,
 }
 
 impl<'a> SettingsReader<'a> {
+    /// Creates a reader. `read` loads files that the settings refer to.
     pub fn new(read: Option<&'a ReadFile<'a>>, texts: Texts<'a>) -> Self {
         Self {
             read,
@@ -69,7 +84,7 @@ impl<'a> SettingsReader<'a> {
         }
     }
 
-    /// A new one for another view of the same file.
+    /// Returns a reader with no errors, for reading another tree built from the same sources.
     #[must_use]
     pub fn again(&self) -> Self {
         let Self {
@@ -85,30 +100,32 @@ impl<'a> SettingsReader<'a> {
         }
     }
 
-    /// Adds an error: the value of `item` cannot be used.
+    /// Records that the value of `item` is invalid, and returns the error so that details can be
+    /// added.
     pub fn refuse(&mut self, item: &Item<'_>, problem: impl Into<String>) -> &mut ConfigError {
         self.refuse_at(&item.path, Some(&item.node.place), problem)
     }
 
-    /// The same for the value of `key`, pointing at `place`.
+    /// Records an error for `key` that points at `location`, and returns it so that details can be
+    /// added.
     pub fn refuse_at(
         &mut self,
         key: &str,
-        place: Option<&Place>,
+        location: Option<&Place>,
         problem: impl Into<String>,
     ) -> &mut ConfigError {
         let mut error = ConfigError::new(key, problem);
-        if let Some(place) = place {
-            self.put(&mut error, place);
+        if let Some(location) = location {
+            self.set_location(&mut error, location);
         }
         self.invalid.push(key.to_owned());
         self.errors.push(error);
         self.errors.last_mut().expect("just pushed")
     }
 
-    /// The same for a value of the wrong type.
+    /// Records that `item` has the wrong TOML type. `expected` is a phrase such as "a table".
     pub fn refuse_type(&mut self, item: &Item<'_>, expected: &str) -> &mut ConfigError {
-        let found = match &item.node.value {
+        let actual = match &item.node.value {
             Value::Text(_) => "a text",
             Value::Whole(_) => "a whole number",
             Value::Float(_) => "a number",
@@ -117,55 +134,59 @@ impl<'a> SettingsReader<'a> {
             Value::List(_) => "a list",
             Value::Table(_) => "a table",
         };
-        self.refuse(item, format!("must be {expected}, not {found}"))
+        let error = self.refuse(item, format!("must be {expected}, not {actual}"));
+        error.kind = ErrorKind::WrongType;
+        error
     }
 
-    /// Gives an error of a checked scenario the place of its key, or else of the nearest table around it.
+    /// Adds a location to a validation error: that of its key, or else that of the nearest
+    /// enclosing table.
     pub fn locate(&self, mut error: ConfigError) -> ConfigError {
         let mut paths = successors(Some(&*error.key), |path| Some(path.rsplit_once('.')?.0));
-        let place = paths.find_map(|path| Some((path == error.key, &self.places.get(path)?.1)));
-        if let Some((is_exact, place)) = place {
-            let found = error.found.take();
-            self.put(&mut error, place);
+        let location = paths.find_map(|path| Some((path == error.key, &self.locations.get(path)?.1)));
+        if let Some((is_exact, location)) = location {
+            let value_text = error.found.take();
+            self.set_location(&mut error, location);
             if !is_exact {
-                error.found = found;
+                error.found = value_text;
             }
         }
         error
     }
 
-    /// Whether the value of `key` comes from an override or a sweep.
+    /// Returns whether the value of `key` was set outside the scenario file, as by an override or a
+    /// sweep.
     pub fn is_overridden(&self, key: &str) -> bool {
-        self.places
+        self.locations
             .get(key)
             .is_some_and(|(_, value)| value.text != Text::File)
     }
 
-    /// Where `key` itself is written.
+    /// Returns the location of `key` itself, as opposed to that of its value.
     pub fn key_place(&self, key: &str) -> Option<Place> {
-        self.places.get(key).map(|(key, _)| key.clone())
+        self.locations.get(key).map(|(key, _)| key.clone())
     }
 
-    /// Writes the place and the text there into an error.
-    fn put(&self, error: &mut ConfigError, place: &Place) {
-        let text = match place.text {
+    /// Sets the origin, span and quoted source text of `error` from `location`.
+    fn set_location(&self, error: &mut ConfigError, location: &Place) {
+        let text = match location.text {
             Text::File => self.texts.file,
             Text::Overlay => {
                 error.origin = Origin::Overlay;
                 self.texts.overlay
             }
-            Text::Override(number) => {
-                let text = self.texts.overrides.get(number).map_or("", String::as_str);
+            Text::Override(index) => {
+                let text = self.texts.overrides.get(index).map_or("", String::as_str);
                 error.origin = Origin::Override(text.to_owned());
                 text
             }
             Text::BuiltIn => return,
         };
-        error.span = Some(place.span.clone());
-        let found = text.get(place.span.clone()).unwrap_or_default();
-        let line = found.lines().next().unwrap_or_default();
-        let short: String = line.chars().take(FOUND_CHARS_MAX).collect();
-        error.found = Some(if short.len() < found.len() {
+        error.span = Some(location.span.clone());
+        let source = text.get(location.span.clone()).unwrap_or_default();
+        let line = source.lines().next().unwrap_or_default();
+        let short: String = line.chars().take(MAX_QUOTED_CHARS).collect();
+        error.found = Some(if short.len() < source.len() {
             format!("{short} ...")
         } else {
             short
@@ -173,19 +194,20 @@ impl<'a> SettingsReader<'a> {
     }
 }
 
-/// A table being read. It remembers which keys were read, and reports the others as unknown.
+/// A table that is being read. It tracks which keys were requested, so that [`Self::close`] can
+/// report the others as unknown.
 #[derive(Default)]
 pub struct Section<'t> {
     pub(super) path: String,
     pub(super) place: Option<Place>,
     entries: &'t [Entry],
     known: Vec<&'static str>,
-    /// The file has a single word in place of the table.
+    /// Whether the file has a plain word in place of the table.
     is_word: bool,
 }
 
 impl<'t> Section<'t> {
-    /// The table at the top of the file.
+    /// Opens the top-level table of a file.
     pub fn root(node: &'t Node) -> Self {
         Self {
             entries: node.entries(),
@@ -193,7 +215,7 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// A table that is not in the file.
+    /// Creates an empty section for a table that is not in the file.
     pub fn absent(path: String) -> Self {
         Self {
             path,
@@ -201,7 +223,8 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// The table in `item`; anything else is an error, and is read as an empty table.
+    /// Opens the table in `item`. Any other value is recorded as an error and read as an empty
+    /// table.
     pub fn open(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Self {
         if !matches!(item.node.value, Value::Table(_)) {
             reader.refuse_type(item, "a table");
@@ -213,7 +236,7 @@ impl<'t> Section<'t> {
         }
     }
 
-    /// The table that `item` would be, without any key.
+    /// Creates a section with the path and location of `item` but no entries.
     pub fn empty(item: &Item<'_>) -> Self {
         let is_word = matches!(item.node.value, Value::Text(_));
         Self {
@@ -223,6 +246,7 @@ impl<'t> Section<'t> {
         }
     }
 
+    /// Marks `key` as known and returns its value, if the table has one.
     pub fn get(&mut self, reader: &mut SettingsReader<'_>, key: &'static str) -> Option<Item<'t>> {
         if !self.known.contains(&key) {
             self.known.push(key);
@@ -231,7 +255,7 @@ impl<'t> Section<'t> {
         Some(enter(reader, join(&self.path, key), entry))
     }
 
-    /// The value of `key` as `parse` reads it; `None` also if it cannot be read.
+    /// Reads `key` with `parse`. Returns `None` if the key is missing or invalid.
     pub fn read<T>(
         &mut self,
         reader: &mut SettingsReader<'_>,
@@ -242,7 +266,8 @@ impl<'t> Section<'t> {
         parse(reader, &item)
     }
 
-    /// Like [`Self::read`], but a missing key is an error; `example` is a value for it.
+    /// Reads a required key with `parse`. If the key is missing, the error suggests `example` as
+    /// its value.
     pub fn need<T>(
         &mut self,
         reader: &mut SettingsReader<'_>,
@@ -257,13 +282,14 @@ impl<'t> Section<'t> {
         parse(reader, &item?)
     }
 
-    /// Reports that `key` is missing, unless the whole table is; `example` is a value for it.
+    /// Records that `key` is missing and suggests `example` as its value. Does nothing if the whole
+    /// table is absent.
     pub fn miss(&self, reader: &mut SettingsReader<'_>, key: &str, example: &str) {
         if self.place.is_none() && !self.path.is_empty() {
             return;
         }
         let path = join(&self.path, key);
-        // One error is enough for a value that should be a table.
+        // A value that should be a table already has an error, so its keys get none.
         if !reader.invalid.contains(&self.path) {
             let error = reader.refuse_at(&path, self.place.as_ref(), "is missing");
             error.found = None;
@@ -281,7 +307,7 @@ impl<'t> Section<'t> {
         reader.invalid.push(path);
     }
 
-    /// Makes these keys known without reading them.
+    /// Marks `keys` as known without reading them.
     pub fn allow(&mut self, keys: impl Iterator<Item = &'static str>) {
         self.known.extend(
             keys.filter(|key| !self.known.contains(key))
@@ -289,38 +315,40 @@ impl<'t> Section<'t> {
         );
     }
 
+    /// Returns the entries whose keys have not been marked as known.
     pub(super) fn unknown(&self) -> impl Iterator<Item = &'t Entry> {
         self.entries
             .iter()
             .filter(|entry| !self.known.contains(&&*entry.key))
     }
 
-    /// Reports unknown keys.
+    /// Finishes the table and records an error for each unknown key.
     pub fn close(self, reader: &mut SettingsReader<'_>) {
         for entry in self.unknown() {
             let path = join(&self.path, &entry.key);
-            let error = reader.refuse_at(&path, Some(&entry.key_place), UNKNOWN_KEY);
+            let error = reader.refuse_at(&path, Some(&entry.key_place), "unknown key");
+            error.kind = ErrorKind::UnknownKey;
             error.allowed = Some(self.known.join(", "));
-            if let Some(meant) = nearest(&entry.key, &self.known) {
-                error.fix = Some(format!("did you mean `{meant}`?"));
-                // The key that was meant is not reported as missing.
-                reader.invalid.push(join(&self.path, meant));
+            if let Some(suggestion) = nearest(&entry.key, &self.known) {
+                error.fix = Some(format!("did you mean `{suggestion}`?"));
+                // Do not also report the intended key as missing.
+                reader.invalid.push(join(&self.path, suggestion));
             }
         }
     }
 }
 
-/// Remembers the place of an entry and returns its value.
+/// Records the location of `entry` under `path` and returns its value.
 pub fn enter<'t>(reader: &mut SettingsReader<'_>, path: String, entry: &'t Entry) -> Item<'t> {
-    let places = (entry.key_place.clone(), entry.node.place.clone());
-    reader.places.insert(path.clone(), places);
+    let locations = (entry.key_place.clone(), entry.node.place.clone());
+    reader.locations.insert(path.clone(), locations);
     Item {
         path,
         node: &entry.node,
     }
 }
 
-/// A list of tables.
+/// Returns the elements of an array of tables. Records an error if `item` is not an array.
 pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<Item<'t>>> {
     let Value::List(nodes) = &item.node.value else {
         let fix = format!("write [[{}]] above each of them", item.path);
@@ -330,7 +358,7 @@ pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<
     let items = nodes.iter().enumerate().map(|(index, node)| {
         let path = join(&item.path, &index.to_string());
         reader
-            .places
+            .locations
             .insert(path.clone(), (node.place.clone(), node.place.clone()));
         Item { path, node }
     });
@@ -347,7 +375,7 @@ pub fn join(path: &str, key: &str) -> String {
     format!("{path}{dot}{key}")
 }
 
-/// Whether a dotted path is `outer`, or lies below it.
+/// Returns whether the dotted path `inner` is `outer` or lies below it.
 pub fn covers(outer: &str, inner: &str) -> bool {
     inner
         .strip_prefix(outer)

@@ -1,4 +1,8 @@
-//! One declaration of settings gives the struct, its defaults, its reader, writer and checks, and the list of keys.
+//! The `settings!` macro and the visitor behind it.
+//!
+//! One declaration generates a type, its defaults and a [`Settings::keys`] method that visits each
+//! key. The [`KeyVisitor`] passed to that method decides whether the keys are read, written,
+//! validated or listed, so those four operations cannot disagree.
 
 use std::fmt;
 
@@ -10,21 +14,22 @@ use super::reader::{Item, Section, SettingsReader, join};
 use super::toml_tree::quoted;
 use crate::base::text::unique;
 
-/// One key, as `lbsim list keys` shows it.
+/// The reference entry for one key, as printed by `lbsim list keys`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// Dotted path; `N` stands for the number of a list's element.
+    /// Dotted path of the key. `N` stands for any list index.
     pub path: &'static str,
-    /// Empty for names, switches and pure numbers.
+    /// Unit of the value. Empty for names, booleans and dimensionless numbers.
     pub unit: &'static str,
-    /// A value, `required`, or `none`.
+    /// The default value, `required`, or `none`.
     pub default: &'static str,
+    /// Description of the allowed values.
     pub range: &'static str,
-    /// With what raising, lowering or switching it does.
+    /// Description of what the key does.
     pub meaning: &'static str,
 }
 
-/// The documentation of a key that `settings!` does not declare, as a `keys.toml` file has it.
+/// A `keys.toml` entry, which documents a key that `settings!` does not declare.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyDescription {
@@ -41,7 +46,7 @@ pub struct KeyDescription {
 }
 
 impl KeyDescription {
-    /// Returns the key as the list of keys shows it.
+    /// Converts this description to a reference entry.
     pub fn key(&'static self) -> Key {
         let Self {
             path,
@@ -61,28 +66,49 @@ impl KeyDescription {
     }
 }
 
-/// Declares structs and enums of settings.
+/// Declares structs and enums that are read from a settings file.
 ///
-/// A key of a struct: `/// documentation`, `"key" => field: Type = default, kind, "text";`. The default may use the
-/// fields above. The text is optional: the list of keys shows it instead of the default. `"required"` and
-/// `"required: text"` make the key required; the default is then an example. A field without a key holds settings of
-/// the same table; a `fn(&mut Type, &mut Keys)` may stand in place of the kind. At the end, `=> path;` names a
-/// `fn(&Self, &mut Checker)` for checks of several keys.
+/// # Structs
 ///
-/// A variant of an enum is a word (`"all" => All;`), a key with one value (`"random" => Random(nodes: u32 = 1,
-/// count(1..));`), or a key with a table (`"queue" => Queue { ... };`). The variant with an empty word is chosen if
-/// there is no other.
+/// ```text
+/// pub struct Retries {
+///     /// Description, also printed by `lbsim list keys`.
+///     "key" => field: Type = default, value_type, "default text";
+///     => Self::check;
+/// }
+/// ```
+///
+/// - `default` can refer to earlier fields, which are in scope as references.
+/// - `value_type` implements [`ValueType`](crate::document::prelude::ValueType).
+/// - `"default text"` is optional and replaces the default in the key reference. `"required"` or
+///   `"required: text"` makes the key required, and `default` becomes the example in error
+///   messages.
+/// - A field without `"key" =>` is flattened: its keys belong to the same table. Such a field can
+///   name a `fn(&mut Type, &mut KeyVisitor)` in place of `value_type` to visit its keys itself.
+/// - The optional last line names a `fn(&Self, &mut Checker)` for checks that involve several keys.
+///
+/// # Enums
+///
+/// A variant has one of three forms:
+///
+/// ```text
+/// "all" => All;                                    a word
+/// "random" => Random(nodes: u32 = 1, count(1..));  a key with one value
+/// "queue" => Queue { /* fields as above */ };      a key with a table
+/// ```
+///
+/// A variant whose name is `""` is chosen when the file names no other.
 #[macro_export]
 macro_rules! settings {
     ($($(#[$attribute:meta])* pub $item:ident $name:ident { $($body:tt)* })*) => {
-        $($crate::document::settings::declaration! {
+        $($crate::declaration! {
             $(#[$attribute])* pub $item $name { $($body)* }
         })*
     };
 }
 pub use settings;
 
-/// One item of [`settings!`].
+/// Expands one struct or enum for [`settings!`].
 #[macro_export]
 macro_rules! declaration {
     (
@@ -99,7 +125,11 @@ macro_rules! declaration {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq)]
         pub struct $name {
-            $($(#[doc = $doc])* pub $field: $type,)*
+            $(
+                $(#[doc = $doc])*
+                $(#[doc = ""] #[doc = concat!("Set by the `", $key, "` key.")])?
+                pub $field: $type,
+            )*
         }
 
         impl Default for $name {
@@ -109,10 +139,10 @@ macro_rules! declaration {
             }
         }
 
-        impl $crate::document::settings::Settings for $name {
-            fn keys(&mut self, keys: &mut $crate::document::settings::Keys<'_, '_, '_>) {
+        impl $crate::document::prelude::Settings for $name {
+            fn keys(&mut self, keys: &mut $crate::document::prelude::Keys<'_, '_, '_>) {
                 let Self { $($field,)* } = self;
-                $crate::document::settings::rows! {
+                $crate::rows! {
                     keys;
                     $($(#[doc = $doc])* $($key =>)? $field = $default $(, $kind $(, $text)?)?;)*
                 }
@@ -143,19 +173,27 @@ macro_rules! declaration {
     ) => {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq)]
-        #[allow(clippy::large_enum_variant, reason = "settings are few")]
+        #[allow(clippy::large_enum_variant, reason = "few settings values exist at a time")]
         pub enum $name {
             $(
                 $(#[doc = $about])*
-                $variant $(($value_type))? $({ $($(#[doc = $doc])* $field: $type,)* })?,
+                #[doc = ""]
+                #[doc = concat!("Named `\"", $word, "\"` in settings files.")]
+                $variant $(($value_type))? $({
+                    $(
+                        $(#[doc = $doc])*
+                        $(#[doc = ""] #[doc = concat!("Set by the `", $key, "` key.")])?
+                        $field: $type,
+                    )*
+                })?,
             )*
         }
 
         impl $name {
-            /// The names of the variants.
+            /// The names of the variants in settings files.
             pub const WORDS: &'static [&'static str] = &[$($word),*];
 
-            /// A variant with its defaults.
+            /// Returns the variant called `name` with its default values, if there is one.
             pub fn named(name: &str) -> Option<Self> {
                 match name {
                     $($word => {
@@ -170,9 +208,9 @@ macro_rules! declaration {
             }
         }
 
-        impl $crate::document::one_of::Alternatives for $name {
+        impl $crate::document::prelude::Alternatives for $name {
             fn first() -> Self {
-                Self::named(Self::WORDS[0]).expect("it is a name")
+                Self::named(Self::WORDS[0]).expect("every entry of WORDS names a variant")
             }
 
             fn words(&self) -> &'static [&'static str] {
@@ -180,7 +218,7 @@ macro_rules! declaration {
             }
 
             fn choose(&mut self, name: &str) {
-                *self = Self::named(name).expect("it is a name");
+                *self = Self::named(name).expect("the caller passes an entry of WORDS");
             }
 
             fn word(&self) -> &'static str {
@@ -195,18 +233,23 @@ macro_rules! declaration {
                 }
             }
 
-            fn chosen(&mut self, keys: &mut $crate::document::settings::Keys<'_, '_, '_>) {
-                let meaning = $crate::document::one_of::Alternatives::about(self);
+            fn chosen(&mut self, keys: &mut $crate::document::prelude::Keys<'_, '_, '_>) {
+                // Both are unused if every variant is a plain word.
+                let meaning = $crate::document::prelude::Alternatives::about(self);
                 let _ = (&keys, meaning);
                 match self {
                     $(Self::$variant $(($value))? $({ $($field,)* })? => {
                         $(
-                            let about = [$word, meaning, concat!($($value_text)?)];
-                            keys.key(about, $value, &$value_kind, &|| $value_default);
+                            let declaration = $crate::document::KeyDeclaration {
+                                key: $word,
+                                meaning,
+                                default_text: concat!($($value_text)?),
+                            };
+                            keys.key(declaration, $value, &$value_kind, &|| $value_default);
                         )?
                         $(keys.table($word, &mut |keys| {
                             let _ = &keys;
-                            $crate::document::settings::rows! {
+                            $crate::rows! {
                                 keys;
                                 $($(#[doc = $doc])* $($key =>)? $field = $default $(, $kind $(, $text)?)?;)*
                             }
@@ -217,8 +260,8 @@ macro_rules! declaration {
             }
         }
 
-        impl $crate::document::settings::Settings for $name {
-            fn keys(&mut self, keys: &mut $crate::document::settings::Keys<'_, '_, '_>) {
+        impl $crate::document::prelude::Settings for $name {
+            fn keys(&mut self, keys: &mut $crate::document::prelude::Keys<'_, '_, '_>) {
                 keys.one_of(self);
             }
         }
@@ -226,7 +269,10 @@ macro_rules! declaration {
 }
 pub use declaration;
 
-/// Visits keys declared as in [`settings!`]; their fields are references of the same names.
+/// Visits keys from a hand-written `keys` function.
+///
+/// The syntax is that of a struct field in [`settings!`] without the type. Each field name must be
+/// a mutable reference that is in scope.
 #[macro_export]
 macro_rules! rows {
     ($keys:ident; $(
@@ -234,9 +280,10 @@ macro_rules! rows {
         $($key:literal =>)? $field:ident = $default:expr $(, $kind:expr $(, $text:literal)?)?;
     )*) => {
         $(
-            $crate::document::settings::row!(
+            $crate::row!(
                 $keys, $field, $default, [$($doc)*] [$($key)?] [$($kind $(, $text)?)?]
             );
+            // Later defaults may read this field through a shared reference.
             let $field = &*$field;
             let _ = $field;
         )*
@@ -244,11 +291,11 @@ macro_rules! rows {
 }
 pub use rows;
 
-/// Part of [`rows!`]: one key, or settings of the same table.
+/// Expands one key or one flattened field for [`rows!`].
 #[macro_export]
 macro_rules! row {
     ($keys:ident, $field:ident, $default:expr, [$($doc:literal)*] [] []) => {
-        $crate::document::settings::Settings::keys($field, $keys)
+        $crate::document::prelude::Settings::keys($field, $keys)
     };
     ($keys:ident, $field:ident, $default:expr, [$($doc:literal)*] [] [$function:expr]) => {
         $function($field, $keys)
@@ -257,36 +304,48 @@ macro_rules! row {
         $keys:ident, $field:ident, $default:expr,
         [$($doc:literal)*] [$key:literal] [$kind:expr $(, $text:literal)?]
     ) => {
-        $keys.key([$key, concat!($($doc),*), concat!($($text)?)], $field, &$kind, &|| $default)
+        $keys.key(
+            $crate::document::KeyDeclaration {
+                key: $key,
+                meaning: concat!($($doc),*),
+                default_text: concat!($($text)?),
+            },
+            $field,
+            &$kind,
+            &|| $default,
+        )
     };
 }
 pub use row;
 
-/// Settings in one table.
+/// A type that corresponds to one table of a settings file.
 pub trait Settings {
     /// Visits every key once.
     fn keys(&mut self, keys: &mut Keys<'_, '_, '_>);
 }
 
-/// The keys of a table, without those below them.
+/// Returns the top-level keys of `T`, without the keys of nested tables.
 pub fn keys_of<T: Settings + Default>() -> Vec<&'static str> {
     let mut keys = Vec::new();
     T::default().keys(&mut Keys::List(&mut keys, ""));
     unique(keys.iter().filter_map(|key| key.path.split('.').next()))
 }
 
-/// A value as a file has it.
+/// A value serialized for a settings file. `Display` formats it as inline TOML.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Written {
-    /// The key is left out.
+    /// The key is omitted.
     Nothing,
-    /// Text, number or switch.
+    /// A value that is already formatted as TOML.
     Value(String),
+    /// Keys and their values, in output order.
     Table(Vec<(String, Written)>),
+    /// The elements of an array.
     List(Vec<Written>),
 }
 
 impl Written {
+    /// Creates a quoted TOML string.
     pub fn text(text: &str) -> Self {
         Self::Value(quoted(text))
     }
@@ -310,34 +369,53 @@ impl fmt::Display for Written {
     }
 }
 
-/// What is done with each key of a table.
+/// The parts of a [`settings!`] declaration that describe a key in text.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyDeclaration {
+    /// Name of the key within its table.
+    pub key: &'static str,
+    /// The key's doc comment.
+    pub meaning: &'static str,
+    /// The optional `"default text"` of the declaration, or an empty string.
+    pub default_text: &'static str,
+}
+
+impl KeyDeclaration {
+    fn is_required(self) -> bool {
+        self.default_text.starts_with("required")
+    }
+}
+
+/// The operation to perform on each key of a table.
 pub enum Keys<'a, 'w, 't> {
+    /// Reads each value from the section and records errors in the reader.
     Read(&'a mut SettingsReader<'w>, &'a mut Section<'t>),
+    /// Appends each key with its serialized value.
     Write(&'a mut Vec<(String, Written)>),
     /// Reports values that are out of range.
     Check(&'a mut Checker),
-    /// Documents the keys below a path.
+    /// Appends a reference entry for each key. The string is the dotted path of the table.
     List(&'a mut Vec<Key>, &'a str),
 }
 
 impl Keys<'_, '_, '_> {
-    /// The keys that `each` visits, and their values.
-    pub fn written(each: impl FnOnce(&mut Keys<'_, '_, '_>)) -> Vec<(String, Written)> {
+    /// Serializes the keys that `visit` visits and returns them with their values.
+    pub fn written(visit: impl FnOnce(&mut Keys<'_, '_, '_>)) -> Vec<(String, Written)> {
         let mut pairs = Vec::new();
-        each(&mut Keys::Write(&mut pairs));
+        visit(&mut Keys::Write(&mut pairs));
         pairs
     }
 
-    /// Visits one key. `text` is what the list of keys shows as its default: see [`settings!`].
+    /// Visits one key whose value has type `kind` and is stored in `value`.
     pub fn key<T: PartialEq>(
         &mut self,
-        [key, meaning, text]: [&'static str; 3],
+        declaration: KeyDeclaration,
         value: &mut T,
         kind: &dyn Kind<T>,
         default: &dyn Fn() -> T,
     ) {
         self.any_key(
-            [key, meaning, text],
+            declaration,
             &mut TypedKey {
                 value,
                 kind,
@@ -346,12 +424,14 @@ impl Keys<'_, '_, '_> {
         );
     }
 
-    /// The same for all types: a copy for each would be a tenth of the program.
-    fn any_key(&mut self, [key, meaning, text]: [&'static str; 3], typed: &mut dyn AnyKey) {
+    /// Implements [`Self::key`] without generics. One copy per value type would make up about a
+    /// tenth of the binary.
+    fn any_key(&mut self, declaration: KeyDeclaration, typed: &mut dyn AnyKey) {
+        let KeyDeclaration { key, meaning, default_text } = declaration;
         match self {
             Self::Read(reader, section) => {
                 let item = section.get(reader, key);
-                if item.is_none() && text.starts_with("required") {
+                if item.is_none() && declaration.is_required() {
                     section.miss(reader, key, &typed.write_default().to_string());
                 }
                 typed.read(reader, item);
@@ -360,28 +440,29 @@ impl Keys<'_, '_, '_> {
                 match (pairs.iter_mut().find(|pair| pair.0 == key), typed.write()) {
                     (_, Written::Nothing) => {}
                     // Two fields may share a key.
-                    (Some((_, Written::Table(there))), Written::Table(more)) => there.extend(more),
-                    (Some((_, there)), written) => *there = written,
+                    (Some((_, Written::Table(existing))), Written::Table(more)) => existing.extend(more),
+                    (Some((_, existing)), written) => *existing = written,
                     (None, written) => pairs.push((key.to_owned(), written)),
                 }
             }
-            // A default that was computed from a wrong value is no second mistake.
+            // A default that was derived from an invalid value is not a second error.
             Self::Check(checker) if checker.is_invalid("") && typed.is_default() => {}
             Self::Check(checker) => {
                 let before = checker.errors.len();
                 checker.below(key, |checker| typed.check(checker));
-                // A default that follows from other keys: the file does not have it.
-                let follows = !text.is_empty() && !text.starts_with("required");
+                // The file does not contain a derived default, so the error says where the value
+                // came from.
+                let has_derived_default = !default_text.is_empty() && !declaration.is_required();
                 for error in &mut checker.errors[before..] {
                     error.found.get_or_insert_with(|| typed.write().to_string());
-                    if follows && error.key.ends_with(key) && typed.is_default() {
-                        error.problem = format!("{text} by default, which {}", error.problem);
+                    if has_derived_default && error.key.ends_with(key) && typed.is_default() {
+                        error.problem = format!("{default_text} by default, which {}", error.problem);
                     }
                 }
             }
             Self::List(keys, path) => {
                 let default = match typed.write() {
-                    _ if !text.is_empty() => text.trim_start_matches("required: "),
+                    _ if !default_text.is_empty() => default_text.trim_start_matches("required: "),
                     Written::Nothing => "none",
                     written => written.to_string().replace('"', "").leak(),
                 };
@@ -401,26 +482,27 @@ impl Keys<'_, '_, '_> {
         }
     }
 
-    /// Visits a table below this one; `each` visits its keys.
-    pub fn table(&mut self, key: &'static str, each: &mut dyn FnMut(&mut Keys<'_, '_, '_>)) {
+    /// Visits the nested table `key`. `visit` visits the keys inside it.
+    pub fn table(&mut self, key: &'static str, visit: &mut dyn FnMut(&mut Keys<'_, '_, '_>)) {
         match self {
             Self::Read(reader, section) => {
                 let mut inner = match section.get(reader, key) {
                     Some(item) => Section::open(reader, &item),
                     None => Section::absent(join(&section.path, key)),
                 };
-                each(&mut Keys::Read(reader, &mut inner));
+                visit(&mut Keys::Read(reader, &mut inner));
                 inner.close(reader);
             }
             Self::Write(pairs) => {
-                pairs.push((key.to_owned(), Written::Table(Keys::written(each))));
+                pairs.push((key.to_owned(), Written::Table(Keys::written(visit))));
             }
-            Self::Check(checker) => checker.below(key, |checker| each(&mut Keys::Check(checker))),
-            Self::List(keys, path) => each(&mut Keys::List(keys, &join(path, key))),
+            Self::Check(checker) => checker.below(key, |checker| visit(&mut Keys::Check(checker))),
+            Self::List(keys, path) => visit(&mut Keys::List(keys, &join(path, key))),
         }
     }
 
-    /// A key that has no effect beside others, and is refused.
+    /// Reports an error if the file sets `key`. Use it for a key that other settings make
+    /// ineffective. Does nothing unless reading.
     pub fn without(&mut self, key: &'static str, problem: &str, help: &str) {
         if let Self::Read(reader, section) = self
             && let Some(item) = section.get(reader, key)
@@ -429,7 +511,7 @@ impl Keys<'_, '_, '_> {
         }
     }
 
-    /// When reading, reports an error of the table as a whole.
+    /// Reports an error for the table as a whole. Does nothing unless reading.
     pub fn refuse(&mut self, problem: &str, allowed: &str) {
         if let Self::Read(reader, section) = self
             && !reader.invalid.contains(&section.path)
@@ -439,7 +521,7 @@ impl Keys<'_, '_, '_> {
         }
     }
 
-    /// Checks several keys of the table.
+    /// Runs a check that involves several keys of the table. Does nothing unless validating.
     pub fn check(&mut self, check: impl FnOnce(&mut Checker)) {
         if let Self::Check(checker) = self {
             check(checker);
@@ -447,12 +529,14 @@ impl Keys<'_, '_, '_> {
     }
 }
 
+/// A key's value together with its value type and default.
 struct TypedKey<'a, T> {
     value: &'a mut T,
     kind: &'a dyn Kind<T>,
     default: &'a dyn Fn() -> T,
 }
 
+/// A [`TypedKey`] with its type erased.
 trait AnyKey {
     fn read(&mut self, reader: &mut SettingsReader<'_>, item: Option<Item<'_>>);
     fn write(&mut self) -> Written;

@@ -1,10 +1,13 @@
-//! "Did you mean": the known word nearest to an unknown one.
+//! "Did you mean" suggestions for misspelled words.
 
-/// Shortest part of a known word that stands for all of it [bytes].
-const PART_MIN: usize = 4;
+/// Minimum length in bytes for a word to match as a substring of a known word.
+const MIN_SUBSTRING_BYTES: usize = 4;
 
-/// The word of `known` nearest to `word`, if the edit distance is at most a third of the longer word (at least 1); else
-/// the shortest one that contains `word`. The first of equally good words wins.
+/// Returns the entry of `known` that `word` most likely means.
+///
+/// That is the entry with the smallest edit distance, if the distance is 1 or at most a third of
+/// the longer word. Otherwise it is the shortest entry that contains `word`. Ties go to the first
+/// entry.
 pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
     let word: String = word
         .chars()
@@ -21,19 +24,19 @@ pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
         })
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate);
-    let has_part = |known: &&&str| word.len() >= PART_MIN && known.contains(&word);
+    let contains_word = |known: &&&str| word.len() >= MIN_SUBSTRING_BYTES && known.contains(&word);
     near.or_else(|| {
         known
             .iter()
-            .filter(has_part)
+            .filter(contains_word)
             .min_by_key(|known| known.len())
             .copied()
     })
 }
 
-/// The question for the nearest value, if there is one.
+/// Formats a "did you mean" hint for the [`nearest`] entry of `known`, if there is one.
 pub fn did_you_mean(word: &str, known: &[&str]) -> Option<String> {
-    nearest(word, known).map(|meant| format!("did you mean \"{meant}\"?"))
+    nearest(word, known).map(|suggestion| format!("did you mean \"{suggestion}\"?"))
 }
 
 #[cfg(test)]
@@ -41,7 +44,7 @@ mod tests {
     use crate::document::suggest::*;
 
     #[test]
-    fn typos_are_recognised_and_other_words_are_not() {
+    fn suggests_for_typos_but_not_for_unrelated_words() {
         let known = ["capacity", "count", "backlog", "service"];
         assert_eq!(nearest("capacty", &known), Some("capacity"));
         assert_eq!(nearest("Backlog", &known), Some("backlog"));

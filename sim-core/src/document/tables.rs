@@ -1,9 +1,9 @@
-//! Dotted keys in tables of TOML without places.
+//! Helpers for dotted keys in plain [`toml::Table`]s, which have no source locations.
 
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-/// Gives a dotted key a value in TOML. Tables are joined.
+/// Sets the dotted `key` to `value`, merging tables. Panics if `value` is not valid TOML.
 pub fn set(settings: &mut Table, key: &str, value: &str) {
     lay(
         settings,
@@ -13,17 +13,17 @@ pub fn set(settings: &mut Table, key: &str, value: &str) {
     );
 }
 
-/// Lays the values of a table over another one, tables over tables.
-pub fn lay(under: &mut Table, over: Table) {
-    for (key, value) in over {
-        match (under.get_mut(&key), value) {
-            (Some(Value::Table(under)), Value::Table(over)) => lay(under, over),
-            (_, value) => _ = under.insert(key, value),
+/// Merges `overlay` into `base` recursively. Values other than tables are replaced.
+pub fn lay(base: &mut Table, overlay: Table) {
+    for (key, value) in overlay {
+        match (base.get_mut(&key), value) {
+            (Some(Value::Table(base)), Value::Table(overlay)) => lay(base, overlay),
+            (_, value) => _ = base.insert(key, value),
         }
     }
 }
 
-/// The value of a dotted key, in which elements of lists have numbers.
+/// Returns the value at a dotted path. Array elements are addressed by index.
 pub fn at<'t>(settings: &'t Table, path: &str) -> Option<&'t Value> {
     let mut keys = path.split('.');
     let first = settings.get(keys.next()?);
@@ -33,7 +33,7 @@ pub fn at<'t>(settings: &'t Table, path: &str) -> Option<&'t Value> {
     })
 }
 
-/// Takes a dotted key out.
+/// Removes the value at a dotted path and returns it.
 pub fn take(settings: &mut Table, path: &str) -> Option<Value> {
     match path.split_once('.') {
         None => settings.remove(path),

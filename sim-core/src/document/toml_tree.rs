@@ -1,6 +1,7 @@
-//! A settings file as a tree of values with their places, in file order.
+//! Parses a settings file into a tree that keeps file order and source locations.
 //!
-//! The tables of `toml` sort keys and borrow from one text. This tree also holds values of overrides and sweeps.
+//! The `toml` crate's spanned tables sort their keys and borrow from a single text. This tree owns
+//! its values, so it can mix values from the file, a sweep and overrides.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,59 +12,74 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, Origin};
 
-/// Which text a place is in.
+/// The input that a value came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Text {
+    /// The scenario file.
     File,
     /// A sweep file.
     Overlay,
-    /// The override with this number.
+    /// The command-line override with this index.
     Override(usize),
-    /// Defaults of a real system.
+    /// Text that lbsim supplies itself, such as the defaults of a real proxy.
     BuiltIn,
 }
 
+/// The position of a key or value in its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
+    /// The input.
     pub text: Text,
-    /// Bytes of the text.
+    /// Byte range within the input.
     pub span: Range<usize>,
 }
 
+/// A TOML value with its source location.
 #[derive(Clone, Debug)]
 pub struct Node {
+    /// Where the value is written.
     pub place: Place,
+    /// The value.
     pub value: Value,
 }
 
+/// A TOML value whose children have source locations.
 #[derive(Clone, Debug)]
 pub enum Value {
+    /// A string.
     Text(String),
-    /// `None` if the number needs more than 128 bits.
+    /// An integer, or `None` if it needs more than 128 bits.
     Whole(Option<i128>),
+    /// A floating-point number.
     Float(f64),
+    /// A boolean.
     Flag(bool),
-    /// A date, or a value nested too deep: no key takes one.
+    /// A date, or a value that is nested too deeply. No key accepts either.
     Other,
+    /// An array.
     List(Vec<Node>),
-    /// In file order.
+    /// A table, with its entries in file order.
     Table(Vec<Entry>),
 }
 
+/// One key of a table and its value.
 #[derive(Clone, Debug)]
 pub struct Entry {
+    /// The key, without quotes.
     pub key: String,
+    /// Where the key is written.
     pub key_place: Place,
+    /// The value.
     pub node: Node,
 }
 
-/// As TOML, in one line. Equal values have equal texts.
+/// Formats the value as inline TOML. Equal values produce equal text.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let joined = |items: Vec<String>| items.join(", ");
         match self {
             Self::Text(text) => f.write_str(&quoted(text)),
-            Self::Whole(Some(whole)) => whole.fmt(f),
+            Self::Whole(Some(integer)) => integer.fmt(f),
             Self::Float(float) => float.fmt(f),
             Self::Flag(flag) => flag.fmt(f),
             Self::Whole(None) | Self::Other => f.write_str("?"),
@@ -83,7 +99,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A text as TOML has it.
+/// Formats `text` as a quoted TOML string.
 pub fn quoted(text: &str) -> String {
     let quoted = text.chars().map(|c| match c {
         '"' | '\\' => format!("\\{c}"),
@@ -93,11 +109,11 @@ pub fn quoted(text: &str) -> String {
     format!("\"{}\"", quoted.collect::<String>())
 }
 
-/// A key as TOML has it: with quotes if it needs them.
+/// Formats `key` as a TOML key, quoting it only if necessary.
 pub fn name(key: &str) -> Cow<'_, str> {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
-    let needs_none = !key.is_empty() && key.chars().all(is_bare);
-    if needs_none {
+    let can_be_bare = !key.is_empty() && key.chars().all(is_bare);
+    if can_be_bare {
         key.into()
     } else {
         quoted(key).into()
@@ -105,12 +121,12 @@ pub fn name(key: &str) -> Cow<'_, str> {
 }
 
 impl Node {
-    /// The same as [`parse_file`] for settings that the program writes itself.
+    /// Parses TOML that lbsim supplies itself. Panics on a syntax error.
     pub fn built_in(text: &str) -> Self {
         parse_file(text, Text::BuiltIn).expect("settings are written as TOML")
     }
 
-    /// None if this is no table.
+    /// Returns the entries of a table, or an empty slice for any other value.
     pub fn entries(&self) -> &[Entry] {
         if let Value::Table(entries) = &self.value {
             entries
@@ -119,7 +135,7 @@ impl Node {
         }
     }
 
-    /// The value of a key; `None` also if this is no table.
+    /// Returns the value of `key`, or `None` if the key is missing or this is not a table.
     pub fn get(&self, key: &str) -> Option<&Self> {
         self.entries()
             .iter()
@@ -127,6 +143,7 @@ impl Node {
             .map(|entry| &entry.node)
     }
 
+    /// Returns the entry for `key`, or `None` if the key is missing or this is not a table.
     pub fn entry_mut(&mut self, key: &str) -> Option<&mut Entry> {
         let Value::Table(entries) = &mut self.value else {
             return None;
@@ -134,7 +151,7 @@ impl Node {
         entries.iter_mut().find(|entry| entry.key == key)
     }
 
-    /// The value at a dotted path, in which elements of lists have numbers.
+    /// Returns the value at a dotted path. Array elements are addressed by index.
     pub fn at(&self, path: &str) -> Option<&Self> {
         path.split('.')
             .try_fold(self, |node, key| match &node.value {
@@ -143,81 +160,85 @@ impl Node {
             })
     }
 
+    /// Returns whether there is a value at the dotted `path`.
     pub fn has(&self, path: &str) -> bool {
         self.at(path).is_some()
     }
 }
 
-/// Deepest nesting of the tree. No key is deeper than 6.
-const DEPTH_MAX: usize = 16;
+/// Maximum nesting depth of the tree. Valid keys are at most 6 levels deep.
+const MAX_DEPTH: usize = 16;
 
-/// Most syntax errors reported: later ones mostly follow from earlier ones.
-const SYNTAX_ERRORS_MAX: usize = 20;
+/// Maximum number of syntax errors to report. Later errors are usually caused by earlier ones.
+const MAX_SYNTAX_ERRORS: usize = 20;
 
-/// Parses a file. All places in the tree are in `which`.
+/// Parses a settings file and marks all of its values as coming from `layer`.
 ///
 /// # Errors
-/// The syntax errors, at most 20.
-pub fn parse_file(text: &str, which: Text) -> Result<Node, Vec<ConfigError>> {
+/// Returns up to 20 syntax errors.
+pub fn parse_file(text: &str, layer: Text) -> Result<Node, Vec<ConfigError>> {
     let (table, errors) = DeTable::parse_recoverable(text);
     if !errors.is_empty() {
-        let errors = errors.iter().take(SYNTAX_ERRORS_MAX);
+        let errors = errors.iter().take(MAX_SYNTAX_ERRORS);
         let mut errors: Vec<_> = errors
-            .map(|error| syntax_error(error, text, which))
+            .map(|error| syntax_error(error, text, layer))
             .collect();
         errors.dedup();
         return Err(errors);
     }
     let place = Place {
-        text: which,
+        text: layer,
         span: 0..0,
     };
     Ok(Node {
         place,
-        value: Value::Table(entries(table.get_ref(), which, 0, DEPTH_MAX)),
+        value: Value::Table(entries(table.get_ref(), layer, 0, MAX_DEPTH)),
     })
 }
 
-/// Parses the value of an override; a value that is not TOML is a text, unless it begins like a list or a table.
-pub fn parse_override(value: &str, text: Text, offset: usize) -> Result<Node, String> {
+/// Parses the value of an override. `offset` is the value's position in the `key=value` text.
+///
+/// Invalid TOML is taken as a bare string, unless it starts like an array or a table.
+pub fn parse_override(value: &str, layer: Text, offset: usize) -> Result<Node, String> {
     match DeValue::parse(value) {
-        Ok(parsed) => Ok(node(&parsed, text, offset, DEPTH_MAX)),
+        Ok(parsed) => Ok(node(&parsed, layer, offset, MAX_DEPTH)),
         Err(error) if value.starts_with(['[', '{']) => {
             Err(format!("not TOML: {}", error.message()))
         }
         Err(_) => {
             let span = offset..offset + value.len();
             Ok(Node {
-                place: Place { text, span },
+                place: Place { text: layer, span },
                 value: Value::Text(value.to_owned()),
             })
         }
     }
 }
 
-fn syntax_error(error: &toml::de::Error, text: &str, which: Text) -> ConfigError {
+fn syntax_error(error: &toml::de::Error, text: &str, layer: Text) -> ConfigError {
     let span = error
         .span()
         .map(|span| span.start.min(text.len())..span.end.min(text.len()));
-    let origin = if which == Text::Overlay {
+    let origin = if layer == Text::Overlay {
         Origin::Overlay
     } else {
         Origin::File
     };
+    // The `toml` crate has no error kinds, so its message is the only way to recognize a key that
+    // has
+    // both a value and a table, as in `policy = "nginx"` followed by `[policy.nginx]`.
+    let redefines_value = error.message().contains("cannot extend value");
     let error = ConfigError::new("", format!("not TOML: {}", error.message()));
-    // A table of a key that has a value, as `policy = "nginx"` and `[policy.nginx]`.
-    let key = span
-        .clone()
-        .filter(|_| error.problem.contains("cannot extend value"));
+    let key = span.clone().filter(|_| redefines_value);
     let fix = key.map(|key| {
         let key = &text[key];
-        let sets = |line: &str| {
+        let assigns_key = |line: &str| {
             line.strip_prefix(key)
                 .is_some_and(|rest| rest.trim_start().starts_with('='))
         };
         let line = text
             .lines()
-            .position(sets)
+            .position(assigns_key)
             .map_or(String::new(), |at| format!(" in line {}", at + 1));
         format!("`{key}` has a value{line}: delete that, and keep this table")
     });
@@ -229,31 +250,32 @@ fn syntax_error(error: &toml::de::Error, text: &str, which: Text) -> ConfigError
     }
 }
 
-/// Text as terminals may get it: other control characters give them orders.
-fn harmless(text: &str) -> String {
+/// Replaces control characters, so that echoing a key or value cannot inject terminal escape
+/// sequences.
+fn sanitize(text: &str) -> String {
     text.replace(|c: char| c.is_control() && !c.is_whitespace(), "\u{fffd}")
 }
 
-fn entries(table: &DeTable<'_>, text: Text, offset: usize, depth: usize) -> Vec<Entry> {
+fn entries(table: &DeTable<'_>, layer: Text, offset: usize, depth: usize) -> Vec<Entry> {
     let mut entries: Vec<Entry> = table
         .iter()
         .map(|(key, value)| Entry {
-            key: harmless(key.get_ref()),
-            key_place: place(key, text, offset),
-            node: node(value, text, offset, depth),
+            key: sanitize(key.get_ref()),
+            key_place: locate(key, layer, offset),
+            node: node(value, layer, offset, depth),
         })
         .collect();
     entries.sort_by_key(|entry| entry.key_place.span.start);
     entries
 }
 
-fn node(value: &Spanned<DeValue<'_>>, text: Text, offset: usize, depth: usize) -> Node {
-    let place = place(value, text, offset);
-    let below = depth.saturating_sub(1);
+fn node(value: &Spanned<DeValue<'_>>, layer: Text, offset: usize, depth: usize) -> Node {
+    let place = locate(value, layer, offset);
+    let child_depth = depth.saturating_sub(1);
     let value = match value.get_ref() {
-        DeValue::String(string) => Value::Text(harmless(string)),
-        DeValue::Integer(whole) => {
-            Value::Whole(i128::from_str_radix(whole.as_str(), whole.radix()).ok())
+        DeValue::String(string) => Value::Text(sanitize(string)),
+        DeValue::Integer(integer) => {
+            Value::Whole(i128::from_str_radix(integer.as_str(), integer.radix()).ok())
         }
         DeValue::Float(float) => Value::Float(float.as_str().parse().unwrap_or(f64::NAN)),
         DeValue::Boolean(flag) => Value::Flag(*flag),
@@ -261,18 +283,18 @@ fn node(value: &Spanned<DeValue<'_>>, text: Text, offset: usize, depth: usize) -
         DeValue::Array(_) | DeValue::Table(_) if depth == 0 => Value::Other,
         DeValue::Array(list) => Value::List(
             list.iter()
-                .map(|item| node(item, text, offset, below))
+                .map(|item| node(item, layer, offset, child_depth))
                 .collect(),
         ),
-        DeValue::Table(table) => Value::Table(entries(table, text, offset, below)),
+        DeValue::Table(table) => Value::Table(entries(table, layer, offset, child_depth)),
     };
     Node { place, value }
 }
 
-fn place<T>(spanned: &Spanned<T>, text: Text, offset: usize) -> Place {
+fn locate<T>(spanned: &Spanned<T>, layer: Text, offset: usize) -> Place {
     let span = spanned.span();
     Place {
-        text,
+        text: layer,
         span: span.start + offset..span.end + offset,
     }
 }
@@ -288,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_gives_orders_to_a_terminal() {
+    fn control_characters_are_replaced() {
         let root = parse_file("\"\\u001b]0;a\" = \"b\\u0007\\nc\"", Text::File).expect("TOML");
         assert_eq!(
             root.get("\u{fffd}]0;a").expect("a key").value.to_string(),
@@ -297,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_and_a_table_of_one_key_are_one_error() {
+    fn key_with_both_a_value_and_a_table_gives_one_error() {
         let text = "a = 1\npolicy = \"nginx\"\n[policy.nginx]\n";
         let errors = parse_file(text, Text::File).expect_err("an error");
         let fixes: Vec<_> = errors

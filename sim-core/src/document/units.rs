@@ -1,26 +1,27 @@
-//! Texts with a unit: durations, rates, ranges of servers, comparisons.
+//! Parses and formats durations, rates and ID ranges.
 
 use std::ops::Range;
 
 use crate::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
-/// Longest duration a scenario may hold [ns]. Four of them still fit into `u64`.
+/// The longest duration that a scenario may contain. The sum of four still fits in a `u64`.
 pub(crate) const DURATION_NS_MAX: Nanos = u64::MAX / 4;
 
-/// What a duration looks like, for messages.
+/// Description of the duration syntax, for error messages.
 pub(crate) const DURATION_FORM: &str =
     "a number with a unit in quotes: \"500us\", \"1.5ms\", \"20s\" (ns, us, ms, s, min, h)";
 
-/// What a rate looks like, for messages.
-pub(crate) const RATE_FORM: &str = "requests in time (\"1000/s\", \"2.5/ms\", \"600/min\") or a share of the fleet's capacity (\"70%\")";
 
+/// A rate as written in a file, before percentages are resolved.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum RawRate {
+    /// An absolute rate.
     PerSecond(f64),
-    /// Of the fleet's capacity.
+    /// A percentage of the fleet's capacity.
     Percent(f64),
 }
 
+/// Parses a duration such as `"1.5ms"`. The error is a short reason for the user.
 pub fn parse_duration(text: &str) -> Result<Nanos, String> {
     let text = text.trim();
     if text.starts_with('-') {
@@ -49,7 +50,7 @@ pub fn parse_duration(text: &str) -> Result<Nanos, String> {
         .ok_or_else(|| "longer than 146 years".into())
 }
 
-/// In the largest unit that keeps it exact: `1500us`, `20s`.
+/// Formats a duration in the largest unit, up to seconds, that keeps it exact: `1500us`, `20s`.
 pub fn format_duration(ns: Nanos) -> String {
     [(SECOND, "s"), (MILLISECOND, "ms"), (MICROSECOND, "us")]
         .into_iter()
@@ -60,7 +61,7 @@ pub fn format_duration(ns: Nanos) -> String {
         )
 }
 
-/// Parses `"1000/s"` or `"70%"`. The number is finite and above 0.
+/// Parses a rate such as `"1000/s"` or `"70%"`. The number must be finite and above 0.
 pub fn parse_rate(text: &str) -> Result<RawRate, String> {
     let text = text.trim();
     if let Some(number) = text.strip_suffix('%') {
@@ -92,7 +93,7 @@ fn parse_positive(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Parses `"0..5"` (5 excluded).
+/// Parses a half-open ID range such as `"0..5"`.
 pub(crate) fn parse_ids(text: &str) -> Option<Range<u32>> {
     let (start, end) = text.split_once("..")?;
     Some(start.trim().parse().ok()?..end.trim().parse().ok()?)

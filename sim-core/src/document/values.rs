@@ -1,4 +1,4 @@
-//! Reads single values. Each function returns `None` after reporting why a value cannot be read.
+//! Readers for scalar values. On failure, each records an error and returns `None`.
 
 use super::reader::{Item, SettingsReader};
 use super::suggest::did_you_mean;
@@ -6,6 +6,7 @@ use super::toml_tree::Value;
 use super::units::{DURATION_FORM, parse_duration};
 use crate::base::time::Nanos;
 
+/// Reads a string.
 pub fn text(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     if let Value::Text(text) = &item.node.value {
         return Some(text.clone());
@@ -14,6 +15,7 @@ pub fn text(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> 
     None
 }
 
+/// Reads a boolean.
 pub(super) fn flag(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<bool> {
     if let Value::Flag(flag) = item.node.value {
         return Some(flag);
@@ -22,26 +24,27 @@ pub(super) fn flag(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<b
     None
 }
 
-/// A finite number, with or without a decimal point.
+/// Reads a finite number, written as an integer or a float.
 pub(super) fn number(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
     match item.node.value {
         Value::Float(float) if float.is_finite() => return Some(float),
-        Value::Whole(Some(whole)) => return Some(whole as f64),
+        Value::Whole(Some(integer)) => return Some(integer as f64),
         Value::Float(_) => reader.refuse(item, "must be a finite number"),
         _ => reader.refuse_type(item, "a number"),
     };
     None
 }
 
+/// Reads a duration such as `"1.5ms"`.
 pub(super) fn duration(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Nanos> {
     let error = match &item.node.value {
         Value::Text(text) => match parse_duration(text) {
             Ok(ns) => return Some(ns),
             Err(reason) => reader.refuse(item, format!("not a duration: {reason}")),
         },
-        Value::Whole(Some(whole)) => {
+        Value::Whole(Some(integer)) => {
             let error = reader.refuse(item, "a duration needs a unit");
-            error.fix = Some(format!("write \"{whole}ms\" or \"{whole}s\", say"));
+            error.fix = Some(format!("write \"{integer}ms\" or \"{integer}s\", say"));
             error
         }
         _ => reader.refuse_type(item, "a duration"),
@@ -50,16 +53,18 @@ pub(super) fn duration(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Opti
     None
 }
 
-/// Reports that `item` names no servers or nodes. A number alone could be how many or which one.
-pub fn refuse_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, whom: &str, allowed: &str) {
+/// Records that `item` is not a valid range of IDs. `noun` is "servers" or "nodes".
+///
+/// A bare number could be a count or a single ID, so the error shows how to write both.
+pub fn refuse_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, allowed: &str) {
     let number: Option<u32> = match &item.node.value {
         Value::Text(text) => text.trim().parse().ok(),
-        Value::Whole(Some(whole)) => (*whole).try_into().ok(),
+        Value::Whole(Some(integer)) => (*integer).try_into().ok(),
         _ => None,
     };
     let problem = match number {
-        Some(_) => format!("may mean how many {whom}, or which one"),
-        None => format!("names no {whom}"),
+        Some(_) => format!("may mean how many {noun}, or which one"),
+        None => format!("names no {noun}"),
     };
     let error = reader.refuse(item, problem);
     error.allowed = Some(allowed.to_owned());
@@ -75,7 +80,7 @@ pub fn refuse_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, whom: &str, 
     });
 }
 
-/// One of a few words.
+/// Reads a string that must be one of `words`.
 pub fn word(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,

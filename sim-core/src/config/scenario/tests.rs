@@ -1,4 +1,4 @@
-//! Tests of whole files: defaults, errors, overrides, mutations.
+//! Tests that parse whole scenario files: defaults, errors, overrides and random mutations.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::document::error::Origin;
 
-/// The least a scenario must say.
-const LEAST: &str = r#"
+/// A scenario with only the required keys.
+const MINIMAL: &str = r#"
 name = "least"
 duration = "10s"
 [[servers]]
@@ -19,7 +19,7 @@ service.exponential = { mean = "10ms" }
 arrivals.poisson = { rate = "50%" }
 "#;
 
-/// A scenario that uses most of what there is.
+/// A scenario that uses most features.
 const RICH: &str = include_str!("rich.toml");
 
 /// A small fleet in three zones.
@@ -37,15 +37,15 @@ fn parse(text: &str) -> Result<Scenario, Vec<ConfigError>> {
     Scenario::parse(text, &[], &files)
 }
 
-fn with(text: &str, overrides: &[(&str, &str)]) -> Result<Scenario, Vec<ConfigError>> {
-    let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
-    let overrides: Vec<_> = overrides.iter().map(own).collect();
+fn parse_with(text: &str, overrides: &[(&str, &str)]) -> Result<Scenario, Vec<ConfigError>> {
+    let to_owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+    let overrides: Vec<_> = overrides.iter().map(to_owned).collect();
     Scenario::parse(text, &overrides, &files)
 }
 
 #[test]
-fn a_key_of_the_whole_file_below_a_section_is_told_where_to_go() {
-    let text = LEAST.replace("duration = \"10s\"\n", "") + "duration = \"10s\"\n";
+fn misplaced_top_level_key_gets_a_hint() {
+    let text = MINIMAL.replace("duration = \"10s\"\n", "") + "duration = \"10s\"\n";
     let errors = parse(&text).expect_err("it is in [workload]");
     assert_eq!(
         (errors.len(), &*errors[0].key),
@@ -60,16 +60,16 @@ fn a_key_of_the_whole_file_below_a_section_is_told_where_to_go() {
     );
 }
 
-/// Runs `cases.toml`, whose head explains it.
+/// Runs the cases in `cases.toml`, whose header describes the format.
 #[test]
-fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
+fn cases_parse_or_give_one_error_for_their_key() {
     let tables: BTreeMap<String, Vec<Vec<String>>> =
         toml::from_str(include_str!("cases.toml")).expect("rows of texts");
     for (base, row) in tables
         .iter()
         .flat_map(|(base, rows)| rows.iter().map(move |r| (base, r)))
     {
-        let base = [("least", LEAST), ("rich", RICH), ("zones", ZONES)]
+        let base = [("least", MINIMAL), ("rich", RICH), ("zones", ZONES)]
             .iter()
             .find(|b| b.0 == base);
         let base = base.expect("a scenario").1;
@@ -78,7 +78,7 @@ fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
             .iter()
             .map(|text| text.split_once(" = ").expect("key = value"));
         let changes: Vec<_> = changes.collect();
-        let errors = match with(base, &changes) {
+        let errors = match parse_with(base, &changes) {
             Ok(scenario) => {
                 let last = scenario.describe_faults().pop().unwrap_or_default();
                 let written = scenario.to_toml();
@@ -96,9 +96,9 @@ fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
             error.key == key && (error.problem.contains(problem) || fix.contains(problem))
         };
         assert!(errors.iter().any(is_expected), "{row:?}: {errors:#?}");
-        // Other parts of the file depend on these.
-        let is_alone = matches!(changes[0].0, "policy" | "servers" | "duration");
-        assert!(errors.len() == 1 || is_alone, "{row:?}: {errors:#?}");
+        // Other parts of the file depend on these keys, so they can cause further errors.
+        let can_cascade = matches!(changes[0].0, "policy" | "servers" | "duration");
+        assert!(errors.len() == 1 || can_cascade, "{row:?}: {errors:#?}");
         for ConfigError {
             key,
             origin,
@@ -110,13 +110,13 @@ fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
         } in &errors
         {
             assert!(found.is_some() || fix.is_some(), "{row:?}: {errors:#?}");
-            let own = changes.iter().find(|change| change.0 == key);
-            let own = own.map(|(key, value)| Origin::Override(format!("{key}={value}")));
-            let is_placed = own.is_none_or(|own| own == *origin && span.is_some());
-            assert!(is_placed, "{row:?}: {errors:#?}");
-            let is_cut = |allowed: &String| allowed.ends_with(", ") || allowed.contains(", ,");
+            let origin_of_key = changes.iter().find(|change| change.0 == key);
+            let origin_of_key = origin_of_key.map(|(key, value)| Origin::Override(format!("{key}={value}")));
+            let is_located = origin_of_key.is_none_or(|origin_of_key| origin_of_key == *origin && span.is_some());
+            assert!(is_located, "{row:?}: {errors:#?}");
+            let is_truncated = |allowed: &String| allowed.ends_with(", ") || allowed.contains(", ,");
             assert!(
-                !allowed.as_ref().is_some_and(is_cut),
+                !allowed.as_ref().is_some_and(is_truncated),
                 "{row:?}: {errors:#?}"
             );
         }
@@ -124,7 +124,7 @@ fn scenarios_are_read_and_mistakes_give_one_error_with_its_key() {
 }
 
 #[test]
-fn all_errors_of_a_file_come_at_once_and_in_order() {
+fn all_errors_are_reported_together_in_source_order() {
     let text = RICH
         .replace("seed = 7", "sed = 7")
         .replace("count = 4\n[[", "count = \"four\"\n[[")
@@ -133,7 +133,7 @@ fn all_errors_of_a_file_come_at_once_and_in_order() {
         .replace("interval = \"50ms\"", "interval = \"50mz\"")
         .replace("ties = \"id\"", "ties = \"ID\"");
     let errors = parse(&text).expect_err("six errors");
-    let found = |error: &ConfigError| {
+    let describe = |error: &ConfigError| {
         format!(
             "{}: {}",
             error.key,
@@ -148,7 +148,7 @@ fn all_errors_of_a_file_come_at_once_and_in_order() {
         "policy.lowest_latency.ties: \"ID\"",
         "heartbeat.interval: \"50mz\"",
     ];
-    assert_eq!(errors.iter().map(found).collect::<Vec<_>>(), expected);
+    assert_eq!(errors.iter().map(describe).collect::<Vec<_>>(), expected);
     assert_eq!(errors[0].fix.as_deref(), Some("did you mean `seed`?"));
 }
 
@@ -171,9 +171,9 @@ fn unknown_metrics_are_errors() {
     let errors = source(Some(&["success_rate", "latency_ms_p9999"]))
         .parse()
         .expect_err("unknown");
-    let place = |error: &ConfigError| text[error.span.clone().expect("a place")].to_owned();
-    let places: Vec<_> = errors.iter().map(place).collect();
-    assert_eq!(places, ["\"two_choices.latency_ms_p99\"", "latency_ms_p99"]);
+    let source_text = |error: &ConfigError| text[error.span.clone().expect("a place")].to_owned();
+    let quoted: Vec<_> = errors.iter().map(source_text).collect();
+    assert_eq!(quoted, ["\"two_choices.latency_ms_p99\"", "latency_ms_p99"]);
     assert_eq!(
         errors[1].fix.as_deref(),
         Some("did you mean `latency_ms_p9999`?")
@@ -198,7 +198,7 @@ fn real_systems_choose_their_rule_for_zones() {
         (&[("policy.kubernetes.zones", "own")], ZoneRule::Own),
     ] {
         assert_eq!(
-            with(ZONES, changes).expect("possible").under(0).zones,
+            parse_with(ZONES, changes).expect("possible").under(0).zones,
             expected,
             "{changes:?}"
         );
@@ -213,24 +213,24 @@ fn an_empty_file_lists_what_is_missing() {
 }
 
 #[test]
-fn deep_nesting_is_survived() {
+fn deep_nesting_is_an_error_not_a_stack_overflow() {
     let deep = format!("x = {}{}", "[".repeat(10_000), "]".repeat(10_000));
     assert!(parse(&deep).is_err());
     let dotted = format!("{}x = 1", "x.".repeat(10_000));
     assert!(parse(&dotted).is_err());
-    assert!(with(LEAST, &[("x", &"[".repeat(10_000))]).is_err());
-    assert!(with(LEAST, &[(&"x.".repeat(10_000), "1")]).is_err());
+    assert!(parse_with(MINIMAL, &[("x", &"[".repeat(10_000))]).is_err());
+    assert!(parse_with(MINIMAL, &[(&"x.".repeat(10_000), "1")]).is_err());
     for bad in ["", ".", "a..b", "a.\"b", "a.b.c.d.e.f.g.h.i.j.k.l.m"] {
         assert_eq!(
-            with(LEAST, &[(bad, "1")]).expect_err(bad)[0].problem,
+            parse_with(MINIMAL, &[(bad, "1")]).expect_err(bad)[0].problem,
             "not a key"
         );
     }
 }
 
 #[test]
-fn too_many_groups_are_refused() {
-    let mut scenario = parse(LEAST).expect("valid");
+fn too_many_groups_are_rejected() {
+    let mut scenario = parse(MINIMAL).expect("valid");
     scenario.servers = vec![scenario.servers[0].clone(); 65_537];
     let errors = scenario.validate().expect_err("too many");
     assert!(
@@ -240,7 +240,7 @@ fn too_many_groups_are_refused() {
 }
 
 proptest! {
-    /// No text makes the parser panic, and scenarios that it accepts pass the validation.
+    /// No text makes the parser panic, and every scenario that it accepts passes validation.
     #[test]
     fn mutated_scenarios_never_panic(
         changes in prop::collection::vec(
@@ -268,7 +268,7 @@ proptest! {
         }
     }
 
-    /// The same with an extreme number in place of one value.
+    /// An extreme number in place of one value never makes the parser panic.
     #[test]
     fn extreme_numbers_never_panic(
         line in 0_usize..60,
@@ -289,7 +289,7 @@ proptest! {
         }
     }
 
-    /// The same for overrides. Their errors have places in the override.
+    /// Random overrides never make the parser panic, and error spans lie within their input.
     #[test]
     fn random_overrides_never_panic(
         overrides in prop::collection::vec(

@@ -1,8 +1,11 @@
-//! Everything about a run that never changes, computed once from the scenario.
+//! The parameters that stay constant during a run, derived once from the scenario.
+//!
+//! Each request carries 64 random *demand bits*, from which a server computes its service time. The
+//! same request therefore needs the same work under every policy.
 
-pub mod conduct; // how servers serve
-pub mod work; // kinds of requests, and handshakes
-pub mod zones; // zones, priority levels, shares of the traffic
+pub mod conduct;
+pub mod work;
+pub mod zones;
 
 use std::ops::{Deref, Range};
 
@@ -30,99 +33,123 @@ use crate::policy::{Growth, Needs};
 use conduct::ConductSetup;
 use work::KindSetup;
 
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+/// The constant parameters of one run: one replication of one policy.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, Resource)]
 pub struct Setup {
-    /// What load balancers know of the fleet. `Setup` dereferences to it.
+    /// What load balancers know about the fleet. `RunParams` dereferences to it.
     pub fleet: Fleet,
+    /// The scenario's random seed.
     pub seed: u64,
+    /// Index of this replication.
     pub replication: u32,
-    /// Measurement starts here: a multiple of the quantum, like the two times below.
+    /// Start of the measurement window, a multiple of the quantum.
     pub window_start_ns: Nanos,
-    /// Measurement ends here. Requests arrive until the run ends.
+    /// End of the measurement window, a multiple of the quantum. Requests keep arriving until the
+    /// run ends.
     pub window_end_ns: Nanos,
-    /// The run ends here at the latest.
+    /// Latest possible end of the run, a multiple of the quantum.
     pub limit_ns: Nanos,
+    /// Time until traffic moves away from a crashed load balancer or back to a recovered one.
     pub failover_delay_ns: Nanos,
-    /// Which load balancer gets a request.
+    /// How arriving requests are split among the load balancers.
     pub split: Split,
+    /// The server groups, in ID order.
     pub groups: Vec<GroupSetup>,
-    /// Those with an autoscaler.
+    /// The groups that have an autoscaler.
     pub scaled: Vec<ScaledGroup>,
-    /// Delays are drawn by [`Setup::to_server_ns`] and the functions after it.
+    /// Delay from a load balancer to a server. Draw it with [`Self::to_server_ns`].
     pub node_server: DelaySampler,
+    /// Delay from a server to a load balancer. Draw it with [`Self::to_node_ns`].
     pub server_node: DelaySampler,
+    /// Delay between load balancers. Draw it with [`Self::between_nodes_ns`].
     pub node_node: DelaySampler,
+    /// How each load balancer picks its subset of the servers, if it does.
     pub subset: Option<SubsetConfig>,
+    /// Session affinity, if enabled.
     pub sticky: Option<StickyConfig>,
-    /// Servers with lower ids only read prompts.
+    /// Number of LLM servers, counted from ID 0, that only do prefill.
     pub prefill_servers: u32,
-    /// Policies hash the session of a request, not its key.
+    /// Whether policies hash a request's session instead of its key.
     pub hashes_sessions: bool,
-    /// Requests are about something that has a key.
+    /// Whether each request has its own key.
     asks_for_keys: bool,
-    /// `None` also if a trace has the keys.
+    /// Draws request keys. `None` if requests have no keys or a trace provides them.
     pub keys: Option<KeySampler>,
-    /// Servers remember keys: the upper half of the demand bits of a request is its key.
+    /// Whether servers have caches. If so, the upper 32 demand bits of a request hold its key.
     pub has_memory: bool,
-    /// Servers get service times [ns] in place of demand bits.
+    /// Whether servers receive a service time in nanoseconds instead of demand bits.
     pub demand_is_service: bool,
-    /// See [`Scenario::nodes_state_work`].
+    /// See [`Scenario::nodes_compute_service_time`].
     nodes_state_work: bool,
+    /// The request kinds, with the default kind last.
     pub kinds: Vec<KindSetup>,
+    /// Timing of the membership protocol, if enabled.
     pub membership: Option<Rules>,
-    /// Load balancers send each other messages.
+    /// Whether load balancers send each other messages.
     pub nodes_talk: bool,
+    /// Gossip settings, if enabled.
     pub gossip: Option<GossipConfig>,
+    /// Heartbeat settings. They describe the polls if the policy polls servers instead.
     pub heartbeat: HeartbeatConfig,
+    /// Service discovery, health checks and circuit breakers.
     pub health: HealthConfig,
+    /// How load balancers treat the load reports that they receive.
     pub reports: Reports,
-    /// Quanta between two measurements of herding.
+    /// Number of quanta between herding measurements.
     pub herd_quanta: u64,
-    /// Quanta between two samples of the time series.
+    /// Number of quanta between time series samples.
     pub sample_quanta: u64,
+    /// Request arrivals and client behavior.
     pub workload: WorkloadConfig,
     /// See [`WorkloadConfig::has_active_clients`].
     pub has_active_clients: bool,
-    /// Heartbeats that load balancers receive per request; NaN if the rate of requests is unknown.
+    /// Heartbeats that load balancers receive per request. NaN if the request rate is unknown.
     heartbeats_per_request: f64,
+    /// The features that the policy requires.
     pub needs: Needs,
-    /// See `Scenario::knows_clients`.
+    /// Whether the run tracks per-client state: sessions, connections or cached keys.
     pub knows_clients: bool,
-    /// Load balancers look at where sessions or prompts went, or answers come token by token.
+    /// Whether load balancers track where sessions or prompts went, or responses stream as tokens.
     pub has_affinity: bool,
     /// See [`Scenario::needs_general_loop`].
     pub needs_general_loop: bool,
-    /// See [`Scenario::all_need_events`].
+    /// See [`Scenario::all_servers_need_event_model`].
     pub all_need_events: bool,
+    /// The changes that faults make during the run.
     pub plan: Plan,
+    /// The calling servers, if this fleet is a dependency.
     pub callers: Option<Callers>,
 }
 
-/// Servers of another fleet that are the clients.
+/// The servers of another fleet that act as this fleet's clients.
 #[derive(Clone, Copy, Debug)]
 pub struct Callers {
     count: u32,
-    /// Whether they may go before they have an answer.
+    /// Whether a caller can abandon a call before it gets the response.
     pub hang_up: bool,
 }
 
-/// Where demand bits have the key, if servers remember keys.
+/// The demand bits that hold the key when servers have caches.
 const KEY_BITS: u64 = !0 << 32;
 
+/// The run parameters of one server group.
 #[derive(Clone, Debug)]
 pub struct GroupSetup {
-    /// Id of the first server.
+    /// ID of the group's first server.
     pub first: u32,
+    /// Number of servers.
     pub count: u32,
+    /// Number of requests that each server can serve concurrently.
     pub capacity: u32,
-    /// Most requests in service and waiting; `u32::MAX` is unbounded.
+    /// Maximum number of requests in service or waiting at one server. `u32::MAX` means unbounded.
     pub room: u32,
+    /// Service time at speed 1.
     pub service: ServiceSampler,
-    /// Factor of service times.
+    /// The factor applied to service times: 1 divided by the group's speed.
     pub inverse_speed: f64,
     handshake_ns: Nanos,
-    /// `None`: first in, first out at one speed.
+    /// Optional behaviors. `None` for a plain FIFO server at constant speed.
     pub conduct: Option<Box<ConductSetup>>,
 }
 
@@ -131,7 +158,8 @@ impl GroupSetup {
         Some(self.conduct.as_ref()?.tokens?.prefill_ns)
     }
 
-    /// Most requests in service and waiting while a server has `slots` slots.
+    /// Returns the maximum number of requests in service or waiting while a fault has changed the
+    /// server's capacity to `slots`.
     #[inline]
     pub const fn room_with(&self, slots: u32) -> u32 {
         if self.room == u32::MAX {
@@ -141,7 +169,8 @@ impl GroupSetup {
         }
     }
 
-    /// Service time of a request on a server of this group [ns], at least 1.
+    /// Returns the service time of a request on a server of this group. `slow` is the active `slow`
+    /// fault, if any. The result is at least 1 ns.
     #[inline]
     pub fn service_ns(
         &self,
@@ -180,31 +209,34 @@ impl Deref for Setup {
 }
 
 impl Setup {
-    /// Requests that arrive in it are measured.
+    /// Returns the measurement window. Requests that arrive within it are measured.
     #[inline]
     pub const fn window(&self) -> Range<Nanos> {
         self.window_start_ns..self.window_end_ns
     }
 
-    /// Events from here on never happen: the run has ended.
+    /// Returns a time after the end of the run. Events scheduled at or after it never happen.
     pub fn over_ns(&self) -> Nanos {
         self.limit_ns.saturating_add(self.ticks.quantum_ns)
     }
 
-    /// Whether a heartbeat reaches all load balancers at the same moment, without random numbers.
+    /// Returns whether every heartbeat reaches all load balancers at the same moment, with no
+    /// randomness involved.
     pub fn is_broadcast(&self) -> bool {
         self.heartbeat.fanout == Fanout::All
             && self.heartbeat.loss == 0.0
             && self.server_node.constant_ns().is_some()
     }
 
-    /// Whether columns of servers are in the order of heartbeat phases. This is faster if load balancers receive more
-    /// heartbeats than requests, and do not scan all servers for a selection.
+    /// Returns whether per-server columns should be ordered by heartbeat phase. That is faster when
+    /// load balancers receive more heartbeats than requests and the policy does not scan all
+    /// servers.
     pub fn is_by_phase(&self) -> bool {
         self.heartbeats_per_request > 1.0 && self.policy.growth() == Growth::Small
     }
 
-    /// Of a checked scenario. `policy` is an index.
+    /// Derives the parameters for one replication of the policy at index `policy`. The scenario
+    /// must be valid.
     pub fn new(scenario: &Scenario, policy: usize, replication: u32) -> Self {
         let ticks = Ticks::new(scenario.engine.tick_ns, scenario.engine.quantum_ns);
         let groups = scenario.groups_by_id().map(|(ids, group)| GroupSetup {
@@ -213,7 +245,7 @@ impl Setup {
             capacity: group.capacity,
             room: group
                 .backlog
-                .map_or(u32::MAX, |b| group.capacity.saturating_add(b)),
+                .map_or(u32::MAX, |backlog| group.capacity.saturating_add(backlog)),
             service: group.service.sampler(),
             inverse_speed: 1.0 / group.speed,
             handshake_ns: group.handshake_ns.unwrap_or(0),
@@ -223,7 +255,7 @@ impl Setup {
         let window = scenario.window();
         let limit_ns = ticks.round_up(window.end + scenario.drain_ns);
         let health = &scenario.health;
-        // Half of the maximum, so that it can be added to any time of a run.
+        // "Never" is half of the maximum, so that adding it to a time cannot overflow.
         let silence_ns = if scenario.heartbeat.is_on && !scenario.reports.oracle {
             scenario.heartbeat.failure_timeout_ns
         } else {
@@ -254,7 +286,7 @@ impl Setup {
                 .collect(),
             weights: by_server().map(|group| group.weight).collect(),
             memories: memories
-                .map(|memory| memory.map_or(u64::MAX, |own| own.size))
+                .map(|memory| memory.map_or(u64::MAX, |cache| cache.size))
                 .collect(),
             parts: scenario.key_parts(),
             prefill_ns: groups
@@ -337,14 +369,14 @@ impl Setup {
         }
     }
 
-    /// The same where the servers of another fleet are the clients.
+    /// Turns these parameters into those of a dependency whose clients are the servers of `caller`.
     #[must_use]
-    pub fn called_by(self, other: &Self) -> Self {
-        let hang_up = other.workload.attempts.can_cancel()
-            || !other.plan.servers.is_empty()
-            || other.can_break_down();
+    pub fn called_by(self, caller: &Self) -> Self {
+        let hang_up = caller.workload.attempts.can_cancel()
+            || !caller.plan.servers.is_empty()
+            || caller.can_break_down();
         let callers = Some(Callers {
-            count: other.servers,
+            count: caller.servers,
             hang_up,
         });
         Self {
@@ -354,27 +386,29 @@ impl Setup {
         }
     }
 
-    /// Whether the last measured request calls the control step that ends the run: answers of a language model take thousands of quanta.
+    /// Returns whether the last measured request schedules the control step that ends the run. This
+    /// avoids polling for the end, because an LLM response takes thousands of quanta.
     pub const fn calls_its_end(&self) -> bool {
         self.fleet.parts.counts_tokens() && self.callers.is_none()
     }
 
-    /// Whether servers may crash of their load.
+    /// Returns whether overload can crash a server or make it fail its liveness probe.
     pub fn can_break_down(&self) -> bool {
-        let mut conducts = self
+        let mut behaviors = self
             .groups
             .iter()
             .filter_map(|group| group.conduct.as_ref());
-        conducts.any(|conduct| conduct.crash.is_some() || conduct.liveness.is_some())
+        behaviors.any(|conduct| conduct.crash.is_some() || conduct.liveness.is_some())
     }
 
-    /// Whether clients may use any load balancer. Otherwise each is a server that has its own.
+    /// Returns whether clients can use any load balancer. Otherwise each client is a calling server
+    /// with a load balancer of its own.
     pub fn callers_share(&self) -> bool {
         self.callers
             .is_none_or(|callers| self.fleet.nodes < callers.count)
     }
 
-    /// The key of a call follows from its demand.
+    /// Derives the key of a call from its demand bits. Returns 0 if requests have no keys.
     pub fn key_of_call(&self, demand: u64) -> u64 {
         let stream = || stream(self.seed ^ demand, self.replication, Purpose::Keys, 0);
         self.keys
@@ -382,7 +416,7 @@ impl Setup {
             .map_or(0, |keys| keys.draw(&mut stream()))
     }
 
-    /// Whether a load balancer and a server are in different zones.
+    /// Returns whether a load balancer and a server are in different zones.
     #[inline]
     pub fn crosses(&self, node: u32, server: u32) -> bool {
         self.zones
@@ -390,21 +424,22 @@ impl Setup {
             .is_some_and(|zones| zones.of_nodes[node as usize] != zones.of_servers[server as usize])
     }
 
-    /// One-way delay of a message from a load balancer to a server [ns].
+    /// Draws the one-way delay of a message from a load balancer to a server.
     #[inline]
     pub fn to_server_ns(&self, node: u32, server: u32, stream: &mut Stream) -> Nanos {
         let constant_ns = self.node_server.constant_ns();
         constant_ns.unwrap_or_else(|| self.draw_link_ns(&self.node_server, node, server, stream))
     }
 
-    /// One-way delay of a message from a server to a load balancer [ns].
+    /// Draws the one-way delay of a message from a server to a load balancer.
     #[inline]
     pub fn to_node_ns(&self, server: u32, node: u32, stream: &mut Stream) -> Nanos {
         let constant_ns = self.server_node.constant_ns();
         constant_ns.unwrap_or_else(|| self.draw_link_ns(&self.server_node, node, server, stream))
     }
 
-    /// Not inlined, so that a constant delay costs no more than without zones.
+    /// Draws a variable delay. It is never inlined, which keeps the constant-delay path of its
+    /// callers small.
     #[inline(never)]
     fn draw_link_ns(
         &self,
@@ -416,24 +451,25 @@ impl Setup {
         link.sample_link_ns(self.crosses(node, server), stream)
     }
 
-    /// One-way delay of a message from one load balancer to another [ns].
+    /// Draws the one-way delay of a message between two load balancers.
     pub fn between_nodes_ns(&self, nodes: [u32; 2], stream: &mut Stream) -> Nanos {
         let zones = self.zones.as_ref();
-        let [one, other] = nodes.map(|node| zones.map(|zones| zones.of_nodes[node as usize]));
-        self.node_node.sample_link_ns(one != other, stream)
+        let [from, to] = nodes.map(|node| zones.map(|zones| zones.of_nodes[node as usize]));
+        self.node_node.sample_link_ns(from != to, stream)
     }
 
-    /// What a policy knows of what a request asks for: demand bits for its [`Fleet::parts`].
+    /// Returns the bits that identify a request's prompt to a policy, for use with
+    /// [`Fleet::parts`].
     pub const fn prompt(&self, demand: u64, key: u64) -> u64 {
         if self.has_memory { demand } else { key << 32 }
     }
 
-    /// The demand bits of a request with a key.
+    /// Returns a request's demand bits with its key embedded, if servers have caches.
     pub fn demand_of(&self, demand: u64, key: u64, session: Session, client: Option<u32>) -> u64 {
         if !self.has_memory {
             return demand;
         }
-        // Two of a million sessions may look the same.
+        // Sessions are hashed to 32 bits, so a few in a million collide.
         let key = if self.asks_for_keys {
             key
         } else {
@@ -448,27 +484,31 @@ impl Setup {
             .as_kind(demand, self.kind_of_client(client).unwrap_or_else(drawn))
     }
 
-    /// The demand of an attempt. `earlier`: attempts of the same request. The first one has that of the request, so
-    /// that further attempts change no other's.
-    pub fn attempt_demand(&self, request: u64, earlier: usize) -> u64 {
+    /// Returns the demand bits of an attempt, given those of its `request` and the number of
+    /// earlier attempts.
+    ///
+    /// The first attempt uses the request's own bits. Later attempts derive theirs by hashing, so
+    /// that retries do not affect other requests.
+    pub fn attempt_demand(&self, request: u64, earlier_attempts: usize) -> u64 {
         let is_fixed = || mix(!request) % 1_000_000 < u64::from(self.workload.fixed_ppm);
-        // A prompt stays as long.
-        if earlier == 0
+        // An LLM prompt has the same length on every attempt.
+        if earlier_attempts == 0
             || self.workload.states_service()
             || self.parts.counts_tokens()
             || is_fixed()
         {
             return request;
         }
-        let other = mix(request ^ earlier as u64);
+        let rehashed = mix(request ^ earlier_attempts as u64);
         if self.has_memory {
-            request & KEY_BITS | other & !KEY_BITS
+            request & KEY_BITS | rehashed & !KEY_BITS
         } else {
-            other
+            rehashed
         }
     }
 
-    /// Whether an attempt that was sent at `sent_ns` has no connection until its `connect_timeout` ends it.
+    /// Returns whether an attempt sent at `sent_ns` went to an unreachable host and is waiting for
+    /// its `connect_timeout`.
     pub fn is_connecting(&self, server: ServerId, sent_ns: Nanos) -> bool {
         self.workload.attempts.retries.connect_timeout_ns.is_some()
             && self
@@ -476,15 +516,17 @@ impl Setup {
                 .has_vanished(server.0, sent_ns / self.ticks.quantum_ns)
     }
 
+    /// Returns a load balancer's random stream for `purpose`.
     pub fn node_stream(&self, purpose: Purpose, node: NodeId) -> Stream {
         stream(self.seed, self.replication, purpose, node.0)
     }
 
+    /// Returns a server's random stream for `purpose`.
     pub fn server_stream(&self, purpose: Purpose, server: ServerId) -> Stream {
         stream(self.seed, self.replication, purpose, server.0)
     }
 
-    /// An index into `groups`.
+    /// Returns the index in `groups` of the server's group.
     pub fn group_of(&self, server: ServerId) -> usize {
         self.groups.partition_point(|group| group.first <= server.0) - 1
     }

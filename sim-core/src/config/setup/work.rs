@@ -1,4 +1,5 @@
-//! The work of attempts, where load balancers state it: it depends on the kind of the request, and on its connection.
+//! Request kinds, and the service time of attempts for which the load balancer computes it from the
+//! kind and the connection.
 
 use super::Setup;
 use crate::base::ids::ServerId;
@@ -8,28 +9,30 @@ use crate::config::Scenario;
 use crate::config::requests::ALL_PPM;
 use crate::model::distribution::ServiceSampler;
 
-/// A kind of requests. The last one is that of the usual requests.
+/// The run parameters of one request kind. In a list of them, the default kind comes last.
 #[derive(Clone, Debug)]
 pub struct KindSetup {
-    /// The shares of this kind and of those before it.
+    /// Cumulative share of this kind and all earlier ones, in parts per million.
     shares_ppm: u32,
-    /// Likewise of clients in closed loops.
+    /// Cumulative number of closed-loop clients of this kind and all earlier ones.
     pub clients_end: u32,
+    /// Think time of this kind's closed-loop clients, if it has any.
     pub think: Option<ServiceSampler>,
-    /// `None`: that of the servers.
+    /// Service time of this kind. If `None`, the server's own distribution applies.
     pub service: Option<ServiceSampler>,
 }
 
+/// Returns the run parameters of each request kind, followed by those of the default kind.
 pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
     let (mut shares_ppm, mut clients_end) = (0, 0_u32);
     let kinds = scenario
         .closed_loops()
         .enumerate()
-        .map(|(number, closed_loop)| {
-            let kind = scenario.requests.get(number);
+        .map(|(index, closed_loop)| {
+            let kind = scenario.requests.get(index);
             shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
-            clients_end = clients_end.saturating_add(closed_loop.map_or(0, |own| own.clients));
-            let think = closed_loop.map(|own| own.think.sampler());
+            clients_end = clients_end.saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
+            let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
             let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
             KindSetup {
                 shares_ppm,
@@ -41,62 +44,66 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
     kinds.collect()
 }
 
-/// The kind of a request that may be of any.
+/// Picks a kind according to the shares, using a request's demand bits as the random number.
 pub fn drawn(kinds: &[KindSetup], demand: u64) -> usize {
     let drawn = (mix(demand.rotate_left(32)) % u64::from(ALL_PPM)) as u32;
     kinds.partition_point(|kind| kind.shares_ppm <= drawn)
 }
 
 impl Setup {
+    /// Returns whether opening a connection costs service time on any server.
     pub fn has_handshakes(&self) -> bool {
         self.groups.iter().any(|group| group.handshake_ns > 0)
     }
 
-    /// The kind of a request with these demand bits: an index into `kinds`.
+    /// Returns the kind of a request, as an index into `kinds`.
     pub fn kind_of(&self, demand: u64, client: Option<u32>) -> usize {
         self.kind_of_client(client)
             .unwrap_or_else(|| match self.parts.kinds.len() {
                 0 => drawn(&self.kinds, demand),
-                usual => self.parts.kind(demand).unwrap_or(usual),
+                default_kind => self.parts.kind(demand).unwrap_or(default_kind),
             })
     }
 
-    /// Of a client that sends only one kind.
+    /// Returns the kind that a closed-loop client is tied to, if any.
     pub(super) fn kind_of_client(&self, client: Option<u32>) -> Option<usize> {
         let kinds = &self.kinds;
-        let own = client.map(|client| kinds.partition_point(|kind| kind.clients_end <= client));
-        own.filter(|own| own + 1 < kinds.len())
+        let kind = client.map(|client| kinds.partition_point(|kind| kind.clients_end <= client));
+        kind.filter(|kind| kind + 1 < kinds.len())
     }
 
-    /// What a server is told of an attempt of a request with these demand bits and this client. `earlier`: its attempts before.
-    /// `opens`: this one opens its connection.
+    /// Returns the demand that is sent to `server` for an attempt of the request with the given
+    /// demand bits and client.
+    ///
+    /// `earlier_attempts` counts the request's previous attempts. `opens_connection` is true if the
+    /// attempt needs a new connection.
     #[inline]
     pub fn sent_demand(
         &self,
         (bits, client): (u64, Option<u32>),
-        earlier: usize,
+        earlier_attempts: usize,
         server: ServerId,
-        opens: bool,
+        opens_connection: bool,
     ) -> u64 {
-        let demand = self.attempt_demand(bits, earlier);
+        let demand = self.attempt_demand(bits, earlier_attempts);
         if self.nodes_state_work {
-            self.work_ns(self.kind_of(bits, client), demand, server, opens)
+            self.work_ns(self.kind_of(bits, client), demand, server, opens_connection)
         } else {
             demand
         }
     }
 
-    /// Service time at speed 1 [ns].
+    /// Returns the service time of an attempt at speed 1, including any handshake.
     #[cold]
-    fn work_ns(&self, kind: usize, demand: u64, server: ServerId, opens: bool) -> Nanos {
+    fn work_ns(&self, kind: usize, demand: u64, server: ServerId, opens_connection: bool) -> Nanos {
         let group = &self.groups[self.group_of(server)];
         let service = self.kinds[kind].service.as_ref().unwrap_or(&group.service);
-        let is_stated = self.workload.states_service();
-        let own_ns = if is_stated {
+        let is_from_trace = self.workload.states_service();
+        let service_ns = if is_from_trace {
             demand
         } else {
             service.sample_ns(demand) as Nanos
         };
-        own_ns.saturating_add(if opens { group.handshake_ns } else { 0 })
+        service_ns.saturating_add(if opens_connection { group.handshake_ns } else { 0 })
     }
 }

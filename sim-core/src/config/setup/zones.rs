@@ -1,4 +1,5 @@
-//! Where servers and load balancers are, and how requests are shared among zones, priority levels and load balancers.
+//! Derives the run parameters for zones, priority levels and the split of traffic among load
+//! balancers.
 
 use crate::base::time::Nanos;
 use crate::config::fault_schedule::{NodeChange, Planned};
@@ -9,7 +10,7 @@ use crate::model::split::Split;
 use crate::policy::fleet::Fleet;
 use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
 
-/// Whether a load balancer is absent at the start.
+/// Returns whether a load balancer is absent at the start of the run.
 pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
     let first = changes
         .iter()
@@ -17,7 +18,8 @@ pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
     first.is_some_and(|planned| planned.change == NodeChange::Join)
 }
 
-/// `None` without zones.
+/// Builds the zone of each server and load balancer, and the number of running load balancers per
+/// zone over time. Returns `None` without zones.
 pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zones> {
     let names = scenario.zone_names();
     let numbers = |zones: Vec<&str>| -> Vec<u8> {
@@ -45,8 +47,8 @@ pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zon
     };
     let mut up = vec![(0, count(&is_up))];
     for planned in changes {
-        let comes = matches!(planned.change, NodeChange::Recover | NodeChange::Join);
-        is_up[planned.first as usize..planned.end as usize].fill(comes);
+        let is_running = matches!(planned.change, NodeChange::Recover | NodeChange::Join);
+        is_up[planned.first as usize..planned.end as usize].fill(is_running);
         up.push((planned.quantum, count(&is_up)));
     }
     Some(Zones {
@@ -57,21 +59,22 @@ pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zon
     })
 }
 
-/// The load balancer in a fleet of each server that may call it: one of its zone, if that has any.
-pub fn nodes_of_callers(nodes: u32, own: Option<&Zones>, front: &Fleet) -> Vec<u32> {
-    let (Some(own), Some(of_front)) = (own, &front.zones) else {
+/// Assigns each server of the calling fleet `front` to one of a dependency's `nodes` load
+/// balancers, in round-robin order. A load balancer in the server's own zone is preferred.
+pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &Fleet) -> Vec<u32> {
+    let (Some(zones), Some(front_zones)) = (zones, &front.zones) else {
         return (0..front.servers).map(|server| server % nodes).collect();
     };
     let in_zone = |name: &String| {
-        let is_there = |node: &u32| own.names[usize::from(own.of_nodes[*node as usize])] == *name;
-        let near: Vec<u32> = (0..nodes).filter(is_there).collect();
+        let is_in_zone = |node: &u32| zones.names[usize::from(zones.of_nodes[*node as usize])] == *name;
+        let near: Vec<u32> = (0..nodes).filter(is_in_zone).collect();
         if near.is_empty() {
             (0..nodes).collect()
         } else {
             near
         }
     };
-    let by_zone = of_front
+    let by_zone = front_zones
         .names
         .iter()
         .map(|name| in_zone(name).into_iter().cycle());
@@ -81,15 +84,16 @@ pub fn nodes_of_callers(nodes: u32, own: Option<&Zones>, front: &Fleet) -> Vec<u
             .next()
             .expect("there is a load balancer")
     };
-    of_front.of_servers.iter().map(next).collect()
+    front_zones.of_servers.iter().map(next).collect()
 }
 
-/// `None` if load balancers treat all servers alike.
+/// Partitions the servers by prefill or decode role, by zone or by priority. Returns `None` if load
+/// balancers treat all servers alike.
 pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
     if scenario.prefill_servers > 0 {
-        let of = (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
+        let set_indices = (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
         return Some(ServerSets {
-            of: of.collect(),
+            of: set_indices.collect(),
             rule: SetRule::Roles,
         });
     }
@@ -101,13 +105,13 @@ pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
         });
     }
     let groups = scenario.groups_by_id();
-    let of = groups.flat_map(|(ids, group)| ids.map(|_| group.priority as u8));
+    let set_indices = groups.flat_map(|(ids, group)| ids.map(|_| group.priority as u8));
     let PrioritiesConfig {
         overprovisioning,
         panic,
     } = scenario.priorities;
     scenario.has_tiers().then(|| ServerSets {
-        of: of.collect(),
+        of: set_indices.collect(),
         rule: SetRule::Tiers {
             overprovisioning,
             panic,
@@ -115,7 +119,8 @@ pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
     })
 }
 
-/// The delays of a link, whose ends may be in different zones.
+/// Returns the delay sampler for a link whose ends may be in different zones. `inside` is the delay
+/// within a zone.
 pub fn link(network: &NetworkConfig, inside: &DelayDistribution) -> DelaySampler {
     match &network.between_zones {
         Some(between) => inside.sampler().by_zone(between.sampler()),
@@ -123,6 +128,7 @@ pub fn link(network: &NetworkConfig, inside: &DelayDistribution) -> DelaySampler
     }
 }
 
+/// Returns how arriving requests are split among the load balancers.
 pub fn split(scenario: &Scenario) -> Split {
     let nodes = &scenario.nodes;
     let weights = |traffic| scenario.node_weights(traffic);
