@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use sim_core::base::text::distinct;
 use sim_core::config::keys::Key;
-use sim_core::config::{ConfigError, Origin, is_name};
+use sim_core::config::{ConfigError, ErrorMessage, Origin, is_name};
 use sim_core::document::settings::KeyDescription;
 use sim_core::document::tables::built_in;
 use sim_core::document::{
@@ -159,8 +159,8 @@ pub fn documented() -> Vec<Key> {
     KEYS.iter().map(KeyDescription::key).collect()
 }
 
-/// An error at a place of the sweep file. The message is `PROBLEM; allowed: VALUES; help: WHAT TO DO`.
-pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: &str) -> ConfigError {
+/// Creates an error for `key` that points at `place` in the sweep file.
+pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: ErrorMessage) -> ConfigError {
     let span = place.map(|place| place.span.clone());
     ConfigError {
         origin: Origin::Overlay,
@@ -240,8 +240,8 @@ fn name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     let name = text(reader, item)?;
     // The results are in `out/NAME`.
     if !is_name(&name) || name.starts_with('.') {
-        let message =
-            "is no name; allowed: 1 to 100 letters, digits, - _ ., not starting with a dot";
+        let message = ErrorMessage::new("is no name")
+            .allowed("1 to 100 letters, digits, - _ ., not starting with a dot");
         reader
             .errors
             .push(sweep_error(&item.path, Some(&item.node.place), message));
@@ -260,8 +260,8 @@ fn dotted(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Opt
     found.retain(|Keyed { key, key_place, .. }| {
         let usable = segments(key).is_some();
         if !usable {
-            let message =
-                "not a key; allowed: names and numbers joined by dots: servers.0.capacity";
+            let message = ErrorMessage::new("not a key")
+                .allowed("names and numbers joined by dots: servers.0.capacity");
             reader.errors.push(sweep_error(
                 &join(&item.path, key),
                 Some(key_place),
@@ -297,9 +297,9 @@ fn settable(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> V
     let mut entries = dotted(reader, item, source).unwrap_or_default();
     entries.retain(|Keyed { key, key_place, .. }| {
         let excluded = EXCLUDED.iter().find(|(excluded, _)| covers(excluded, key));
-        reader
-            .errors
-            .extend(excluded.map(|(_, why)| sweep_error(key, Some(key_place), why)));
+        reader.errors.extend(
+            excluded.map(|(_, why)| sweep_error(key, Some(key_place), ErrorMessage::new(*why))),
+        );
         excluded.is_none()
     });
     entries
@@ -317,8 +317,8 @@ fn keys_with_lists(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &st
             };
             match &item.node.value {
                 Value::List(values) if values.is_empty() => {
-                    let message = "an axis without values has no points; \
-                               help: write at least one value, or leave the axis out";
+                    let message = ErrorMessage::new("an axis without values has no points")
+                        .help("write at least one value, or leave the axis out");
                     reader
                         .errors
                         .push(sweep_error(key, Some(&item.node.place), message));
@@ -346,14 +346,14 @@ fn equally_long(reader: &mut SettingsReader<'_>, mut keys: Vec<Keyed>) -> Vec<Ke
         {
             let (found, needed) = (key.values.len(), first.values.len());
             let s = if found == 1 { "" } else { "s" };
-            let message = format!(
-                "has {found} value{s}, and `{}` has {needed}; \
-                 allowed: lists of equal length: their values belong together one by one",
+            let message = ErrorMessage::new(format!(
+                "has {found} value{s}, and `{}` has {needed}",
                 first.key
-            );
+            ))
+            .allowed("lists of equal length: their values belong together one by one");
             reader
                 .errors
-                .push(sweep_error(&key.key, Some(&key.key_place), &message));
+                .push(sweep_error(&key.key, Some(&key.key_place), message));
         }
     }
     for key in &mut keys {
@@ -367,7 +367,8 @@ fn rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Optio
     let (path, place) = (item.path.clone(), item.node.place.clone());
     let entries = dotted(reader, item, source)?;
     if entries.is_empty() {
-        let message = "says nothing; help: name at least one axis and its value";
+        let message =
+            ErrorMessage::new("says nothing").help("name at least one axis and its value");
         reader
             .errors
             .push(sweep_error(&path, Some(&place), message));
@@ -407,7 +408,8 @@ fn metrics(
             }
             Some(_) => {}
             None => {
-                let message = "there is no such metric; allowed: a metric of `lbsim list metrics`";
+                let message = ErrorMessage::new("there is no such metric")
+                    .allowed("a metric of `lbsim list metrics`");
                 let error = sweep_error(&item.path, Some(&node.place), message);
                 reader.errors.push(ConfigError {
                     fix: did_you_mean(&name, &names),
@@ -417,8 +419,8 @@ fn metrics(
         }
     }
     if nodes.is_empty() {
-        let message = "without metrics the tables are empty; \
-                       help: name at least one, or leave `metrics` out for all";
+        let message = ErrorMessage::new("without metrics the tables are empty")
+            .help("name at least one, or leave `metrics` out for all");
         reader
             .errors
             .push(sweep_error(&item.path, Some(&item.node.place), message));
@@ -429,7 +431,9 @@ fn metrics(
 /// Finds axes that undo each other or a setting, and values that are listed twice.
 fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<Keyed>], settings: &[Keyed]) {
     let mut refuse = |key: &Keyed, place: &Place, problem: &str, fix: &str| {
-        errors.push(sweep_error(&key.key, Some(place), problem).fix(fix));
+        errors.push(
+            sweep_error(&key.key, Some(place), ErrorMessage::new(problem.to_owned())).fix(fix),
+        );
     };
     let keys: Vec<&Keyed> = axes.iter().flatten().collect();
     for (i, key) in keys.iter().enumerate() {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sim_core::base::text::unique;
-use sim_core::config::{ConfigError, Origin};
+use sim_core::config::{ConfigError, ErrorMessage, Origin};
 use sim_core::document::{Node, did_you_mean, with_policy};
 
 use super::file::{Keyed, POLICY, Rule, SweepFile, overlap, sweep_error};
@@ -29,13 +29,12 @@ impl SweepFile {
             .filter(|product| *product <= COMBINATIONS_MAX)
             .ok_or_else(|| {
                 let lengths: Vec<String> = lengths.map(|length| length.to_string()).collect();
-                let message = format!(
-                    "{} combinations are too many; allowed: up to {COMBINATIONS_MAX}; \
-                 help: let keys move together with [[zip]], or make several sweeps",
-                    lengths.join(" x ")
-                );
+                let message =
+                    ErrorMessage::new(format!("{} combinations are too many", lengths.join(" x ")))
+                        .allowed(format!("up to {COMBINATIONS_MAX}"))
+                        .help("let keys move together with [[zip]], or make several sweeps");
                 let place = self.keys().next().map(|key| &key.key_place);
-                vec![sweep_error("axes", place, &message)]
+                vec![sweep_error("axes", place, message)]
             })
     }
 
@@ -115,7 +114,8 @@ impl SweepFile {
             if self.selects(rule, &values, Some(&point.label), false)
                 && baselines.insert(rest(point), number).is_some()
             {
-                let message = "fits several points; help: name the other keys of its [[zip]] too";
+                let message = ErrorMessage::new("fits several points")
+                    .help("name the other keys of its [[zip]] too");
                 return Err(vec![sweep_error("baseline", Some(&rule.place), message)]);
             }
         }
@@ -133,11 +133,9 @@ impl SweepFile {
             };
             let there: BTreeSet<String> = points.iter().map(named).collect();
             let there: Vec<String> = there.into_iter().take(SHOWN_MAX).collect();
-            let message = format!(
-                "matches no point; allowed: for example {}",
-                there.join(", or ")
-            );
-            return Err(vec![sweep_error("baseline", Some(&rule.place), &message)]);
+            let message = ErrorMessage::new("matches no point")
+                .allowed(format!("for example {}", there.join(", or ")));
+            return Err(vec![sweep_error("baseline", Some(&rule.place), message)]);
         }
         for point in points {
             point.baseline = baselines.get(&rest(point)).copied();
@@ -245,8 +243,8 @@ impl<'f> ErrorList<'f> {
             let wrong = conditions.flat_map(|c| self.check_condition(&rule.path, c));
             let wrong: Vec<ConfigError> = wrong.collect();
             if wrong.is_empty() && !used {
-                let message = "matches no point; \
-                               help: each value exists, but no point has all of them: leave the rule out";
+                let message = ErrorMessage::new("matches no point")
+                    .help("each value exists, but no point has all of them: leave the rule out");
                 errors.push(sweep_error(&rule.path, Some(&rule.place), message));
             }
             errors.extend(wrong);
@@ -254,7 +252,7 @@ impl<'f> ErrorList<'f> {
         for condition in baseline.iter().flat_map(|rule| &rule.conditions) {
             errors.extend(self.check_condition("baseline", condition));
             if condition.values.len() > 1 {
-                let message = "names several points; allowed: one value a key";
+                let message = ErrorMessage::new("names several points").allowed("one value a key");
                 errors.push(sweep_error("baseline", Some(&condition.key_place), message));
             }
         }
@@ -264,7 +262,8 @@ impl<'f> ErrorList<'f> {
             let key = rule.map_or("axes", |r| {
                 r.path.trim_end_matches(|c: char| !c.is_alphabetic())
             });
-            let message = "the rules leave no point; help: exclude less, or include more";
+            let message =
+                ErrorMessage::new("the rules leave no point").help("exclude less, or include more");
             errors.push(sweep_error(key, rule.map(|rule| &rule.place), message));
         }
         errors
@@ -324,7 +323,11 @@ impl<'f> ErrorList<'f> {
                 .map(|key| key.key.as_str())
                 .filter(|key| *key != POLICY);
             let keys: Vec<&str> = keys.chain([POLICY]).collect();
-            let error = sweep_error(&path, Some(key_place), "no axis has this key");
+            let error = sweep_error(
+                &path,
+                Some(key_place),
+                ErrorMessage::new("no axis has this key"),
+            );
             let error = error.allowed(keys.join(", "));
             return vec![ConfigError {
                 fix: did_you_mean(key, &keys),
@@ -341,7 +344,11 @@ impl<'f> ErrorList<'f> {
             .zip(values)
             .filter(|(text, _)| is_unknown(text));
         let error = |(text, node): (&String, &Node)| {
-            let error = sweep_error(&path, Some(&node.place), "no point has this value");
+            let error = sweep_error(
+                &path,
+                Some(&node.place),
+                ErrorMessage::new("no point has this value"),
+            );
             let allowed = format!("a value of the axis as written there: {}", known.join(", "));
             ConfigError {
                 fix: did_you_mean(text, &known),

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use sim_core::config::{
-    Arrivals, ConfigError, CustomPolicy, Fault, FaultKind, Retries, Scenario, Source, TraceConfig,
-    sort_by_place,
+    Arrivals, ConfigError, CustomPolicy, ErrorMessage, Fault, FaultKind, Retries, Scenario, Source,
+    TraceConfig, sort_by_place,
 };
 use sim_core::document::{Node, Overlay, Text, parse_file};
 use sim_core::model::distribution::DelayDistribution;
@@ -305,8 +305,13 @@ impl<'c> Draft<'c> {
         self.files.path = folder.join(name);
         if self.inputs.scenario.is_empty() {
             let text = files::read(&self.files.path);
-            let unread =
-                |error| sweep_error("base", Some(place), &cannot_read(&self.files.path, &error));
+            let unread = |error| {
+                sweep_error(
+                    "base",
+                    Some(place),
+                    ErrorMessage::new(cannot_read(&self.files.path, &error)),
+                )
+            };
             self.inputs.scenario =
                 text.map_err(|error| [&errors[..], &[unread(error)]].concat())?;
         }
@@ -329,7 +334,7 @@ impl<'c> Draft<'c> {
             sweep_error(
                 "metrics",
                 Some(place),
-                "the scenario has no such fleet behind",
+                ErrorMessage::new("the scenario has no such fleet behind"),
             )
         }));
         if !errors.is_empty() {

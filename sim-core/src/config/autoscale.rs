@@ -45,14 +45,20 @@ settings! {
 }
 
 /// A growth percentage, which can exceed 100.
-const GROWTH: Special<u32> = Special("", "0% to 10000%", percent::<0, 10_000>, |percent| {
-    Written::text(&format!("{percent}%"))
-});
+const GROWTH: Special<u32> = Special {
+    unit: "",
+    range_text: "0% to 10000%",
+    read: percent::<0, 10_000>,
+    write: |percent| Written::text(&format!("{percent}%")),
+};
 
 /// A utilization percentage.
-const PERCENT: Special<u32> = Special("in use", "1% to 100%", percent::<1, 100>, |percent| {
-    Written::text(&format!("{percent}%"))
-});
+const PERCENT: Special<u32> = Special {
+    unit: "in use",
+    range_text: "1% to 100%",
+    read: percent::<1, 100>,
+    write: |percent| Written::text(&format!("{percent}%")),
+};
 
 /// Reads a whole percentage from `MIN` to `MAX`, such as `"60%"`. Kubernetes has no fractional
 /// ones.
@@ -81,10 +87,11 @@ fn percent<const MIN: u32, const MAX: u32>(
 impl Autoscale {
     fn check(&self, checker: &mut Checker) {
         let max_percent = 100_000_000 / (1_000_000 + u64::from(self.tolerance_ppm));
-        let message = format_args!(
-            "would never add a server: slots are 100 % busy at most, and that is within the tolerance; \
-             allowed: at most {max_percent}%"
-        );
+        let message = ErrorMessage::new(
+            "would never add a server: slots are 100 % busy at most, and that is within the \
+             tolerance",
+        )
+        .allowed(format!("at most {max_percent}%"));
         let is_valid = u64::from(self.target_percent) <= max_percent;
         checker.check(is_valid, "target", &["tolerance"], message);
     }
@@ -104,17 +111,19 @@ impl ServerGroup {
         };
         let min_count = min.unwrap_or(self.count).max(1);
         let default = if min.is_none() { " (count)" } else { "" };
-        let message = format_args!("is below min; allowed: at least {min_count}{default}");
+        let message =
+            ErrorMessage::new("is below min").allowed(format!("at least {min_count}{default}"));
         checker.check(
             min_count <= max,
             "autoscale.max",
             &["count", "autoscale.min"],
             message,
         );
-        let message = format_args!(
-            "is no size that the autoscaler permits; allowed: {min_count} to {max} \
-             (autoscale.min to autoscale.max); help: the fleet starts with count servers: change it too"
-        );
+        let message = ErrorMessage::new("is no size that the autoscaler permits")
+            .allowed(format!(
+                "{min_count} to {max} (autoscale.min to autoscale.max)"
+            ))
+            .help("the fleet starts with count servers: change it too");
         let is_valid = (min_count..=max).contains(&self.count);
         checker.check(is_valid, "count", &["autoscale"], message);
     }

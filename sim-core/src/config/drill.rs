@@ -82,7 +82,8 @@ impl Accident {
 
     fn check(&self, checker: &mut Checker) {
         let is_policy = |(key, _): &(String, String)| key.split('.').next() == Some("policy");
-        let message = "changes the policy, and a drill tries policies itself; allowed: other keys, such as workload.timeout";
+        let message = ErrorMessage::new("changes the policy, and a drill tries policies itself")
+            .allowed("other keys, such as workload.timeout");
         checker.check(!self.settings.iter().any(is_policy), "set", &[], message);
     }
 
@@ -97,7 +98,7 @@ impl Accident {
 
 /// The built-in failure tests. Their `{placeholders}` are filled in for each fleet.
 pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
-    let root = Node::built_in(include_str!("accidents.toml"));
+    let root = Node::built_in(include_str!("failure_tests.toml"));
     let mut reader = SettingsReader::default();
     let read = |reader: &mut SettingsReader<'_>, item: &Item<'_>| Tables.read(reader, item);
     let tests = Section::root(&root).read(&mut reader, "accidents", read);
@@ -108,12 +109,12 @@ pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
 
 /// A list of faults kept as plain TOML, because times may be missing and placeholders are not
 /// filled in yet.
-const FAULTS: Special<Vec<Table>> = Special(
-    "",
-    "[{ crash = { servers = \"10%\" } }]",
-    read_faults,
-    |all| write_faults(all),
-);
+const FAULTS: Special<Vec<Table>> = Special {
+    unit: "",
+    range_text: "[{ crash = { servers = \"10%\" } }]",
+    read: read_faults,
+    write: |all| write_faults(all),
+};
 
 fn read_faults(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Table>> {
     let faults = item
@@ -141,12 +142,12 @@ fn write_faults(faults: &[Table]) -> Written {
 /// applied to a scenario.
 pub(super) fn as_written(range: &'static str) -> Special<String> {
     let write = |value: &String| Written::Value(value.clone());
-    Special(
-        "",
-        range,
-        |_, item| Some(item.node.value.to_string()),
+    Special {
+        unit: "",
+        range_text: range,
+        read: |_, item| Some(item.node.value.to_string()),
         write,
-    )
+    }
 }
 
 #[cfg(test)]

@@ -239,8 +239,17 @@ impl Shutdown {
     /// By default, servers wait until the load balancers know and then finish their requests. With
     /// a grace period, or if load balancers are never notified, they are killed. The exception is a
     /// server with a `pre_stop` delay that keeps serving until the load balancers know.
-    fn new(scenario: &Scenario, target_ids: &[Range<u32>], at_ns: Nanos, grace_ns: Option<Nanos>) -> Self {
-        let is_first = |ids: &Range<u32>| target_ids.first().is_some_and(|target_ids| ids.contains(&target_ids.start));
+    fn new(
+        scenario: &Scenario,
+        target_ids: &[Range<u32>],
+        at_ns: Nanos,
+        grace_ns: Option<Nanos>,
+    ) -> Self {
+        let is_first = |ids: &Range<u32>| {
+            target_ids
+                .first()
+                .is_some_and(|target_ids| ids.contains(&target_ids.start))
+        };
         let group = scenario.groups_by_id().find(|(ids, _)| is_first(ids));
         let pre_stop_ns = group.and_then(|(_, group)| group.pre_stop_ns).unwrap_or(0);
         let serves_ns = pre_stop_ns.saturating_add(grace_ns.unwrap_or(0));
@@ -323,7 +332,9 @@ impl Plan {
                 &FaultKind::Capacity { slots, .. } => {
                     span.add_changes(&mut servers, Change::Slots(slots), Change::AllSlots);
                 }
-                FaultKind::Drain { .. } => span.add_changes(&mut servers, Change::Drain, Change::Resume),
+                FaultKind::Drain { .. } => {
+                    span.add_changes(&mut servers, Change::Drain, Change::Resume)
+                }
                 &FaultKind::HeartbeatLoss { share, .. } => {
                     span.add_changes(&mut reports, Loss(share), Loss(0.0));
                 }
@@ -353,7 +364,12 @@ impl Plan {
                 }
                 FaultKind::Remove { grace_ns, .. } => {
                     let shutdown = Shutdown::new(scenario, &target_ids, fault.at_ns, *grace_ns);
-                    plan.schedule_graceful_close(scenario, &target_ids, fault.at_ns, shutdown.ends_ns);
+                    plan.schedule_graceful_close(
+                        scenario,
+                        &target_ids,
+                        fault.at_ns,
+                        shutdown.ends_ns,
+                    );
                     shutdown.add_changes(&mut servers, &span, Change::Leave);
                 }
                 FaultKind::Restart {
@@ -426,12 +442,19 @@ impl Plan {
 
     /// Schedules the closing of the servers' connections early enough for requests in transit to
     /// arrive before `end`, but not before the announcement at `at_ns`.
-    fn schedule_graceful_close(&mut self, scenario: &Scenario, target_ids: &[Range<u32>], at_ns: Nanos, end: Nanos) {
+    fn schedule_graceful_close(
+        &mut self,
+        scenario: &Scenario,
+        target_ids: &[Range<u32>],
+        at_ns: Nanos,
+        end: Nanos,
+    ) {
         let close_ns = end
             .saturating_sub(scenario.arrived_after_ns() as Nanos)
             .max(at_ns);
         self.graceful_closes.extend(
-            target_ids.iter()
+            target_ids
+                .iter()
                 .cloned()
                 .flatten()
                 .map(|server| (server, close_ns)),
@@ -482,7 +505,10 @@ impl Plan {
         let next = self
             .graceful_closes
             .partition_point(|&close| close <= (server, at_ns));
-        let next = self.graceful_closes.get(next).filter(|next| next.0 == server);
+        let next = self
+            .graceful_closes
+            .get(next)
+            .filter(|next| next.0 == server);
         next.map_or(Nanos::MAX, |&(_, close_ns)| close_ns)
     }
 }
@@ -541,17 +567,28 @@ impl Span<'_> {
     /// Adds a change that starts a fault at `at_ns`.
     fn start_at<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, at_ns: Nanos, change: C) {
         let changes = self.changes_at(at_ns, change);
-        drafts.extend(changes.map(|planned| Draft { starts_fault: true, planned }));
+        drafts.extend(changes.map(|planned| Draft {
+            starts_fault: true,
+            planned,
+        }));
     }
 
     /// Adds a change at `at_ns` that takes effect before the faults that start in the same quantum.
     fn apply_at<C: Copy>(&self, drafts: &mut Vec<Draft<C>>, at_ns: Nanos, change: C) {
         let changes = self.changes_at(at_ns, change);
-        drafts.extend(changes.map(|planned| Draft { starts_fault: false, planned }));
+        drafts.extend(changes.map(|planned| Draft {
+            starts_fault: false,
+            planned,
+        }));
     }
 
     fn changes_at<C: Copy>(&self, at_ns: Nanos, change: C) -> impl Iterator<Item = Planned<C>> {
         let quantum = self.ticks.quantum_from(at_ns);
-        self.target_ids.iter().map(move |ids| Planned { quantum, first: ids.start, end: ids.end, change })
+        self.target_ids.iter().map(move |ids| Planned {
+            quantum,
+            first: ids.start,
+            end: ids.end,
+            change,
+        })
     }
 }

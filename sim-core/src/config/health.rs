@@ -303,8 +303,8 @@ impl HealthConfig {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let message =
-            "no request waits for a connection; help: add max_connections, or leave it out";
+        let message = ErrorMessage::new("no request waits for a connection")
+            .help("add max_connections, or leave it out");
         let is_valid = self.max_pending.is_none() || self.max_connections.is_some();
         checker.check(is_valid, "max_pending", &["max_connections"], message);
     }
@@ -317,7 +317,8 @@ impl SlowStart {
         let progress = match self.steps {
             None => elapsed_ns as f64 / self.window_ns as f64,
             Some(steps) => {
-                let completed_steps = u128::from(elapsed_ns) * u128::from(steps) / u128::from(self.window_ns);
+                let completed_steps =
+                    u128::from(elapsed_ns) * u128::from(steps) / u128::from(self.window_ns);
                 (completed_steps + 1) as f64 / f64::from(steps)
             }
         };
@@ -373,10 +374,10 @@ impl HealthChecks {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let message = format_args!(
-            "the next check would be sent before this one has failed; allowed: to {} (the interval)",
-            format_duration(self.interval_ns)
-        );
+        let message =
+            ErrorMessage::new("the next check would be sent before this one has failed").allowed(
+                format!("to {} (the interval)", format_duration(self.interval_ns)),
+            );
         let fits = self.next != NextCheck::Beat || self.timeout_ns <= self.interval_ns;
         checker.check(fits, "timeout", &["interval"], message);
     }
@@ -407,10 +408,10 @@ impl OutlierEjection {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let message = format_args!(
-            "is shorter than the first ejection; allowed: at least {} (base_time)",
+        let message = ErrorMessage::new("is shorter than the first ejection").allowed(format!(
+            "at least {} (base_time)",
             format_duration(self.base_time_ns)
-        );
+        ));
         checker.check(
             self.max_time_ns >= self.base_time_ns,
             "max_time",

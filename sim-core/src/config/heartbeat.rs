@@ -96,25 +96,32 @@ impl HeartbeatConfig {
 
     fn check(&self, checker: &mut Checker) {
         let longest_ns = self.interval_ns as f64 * (1.0 + self.jitter);
-        let message = format_args!(
-            "every server would look failed between two of its heartbeats; \
-             allowed: above interval x (1 + jitter), {}; \
-             help: write \"{}\" (3.5 intervals) or leave it out",
-            format_duration(longest_ns as Nanos),
-            format_duration(self.interval_ns.saturating_mul(7) / 2)
-        );
+        let message =
+            ErrorMessage::new("every server would look failed between two of its heartbeats")
+                .allowed(format!(
+                    "above interval x (1 + jitter), {}",
+                    format_duration(longest_ns as Nanos)
+                ))
+                .help(format!(
+                    "write \"{}\" (3.5 intervals) or leave it out",
+                    format_duration(self.interval_ns.saturating_mul(7) / 2)
+                ));
         let is_long_enough = self.failure_timeout_ns as f64 > longest_ns;
-        checker.check(is_long_enough, "failure_timeout", &["interval", "jitter"], message);
+        checker.check(
+            is_long_enough,
+            "failure_timeout",
+            &["interval", "jitter"],
+            message,
+        );
         let (key, receivers) = match self.fanout {
             Fanout::All => return,
             Fanout::Random(receivers) => ("fanout.random", receivers),
             Fanout::Home(receivers) => ("fanout.home", receivers),
         };
         let nodes = checker.limits.nodes;
-        let message = format_args!(
-            "each heartbeat needs a node that hears it, and no node twice; \
-             allowed: 1 to {nodes} (the nodes), or fanout = \"all\""
-        );
+        let message =
+            ErrorMessage::new("each heartbeat needs a node that hears it, and no node twice")
+                .allowed(format!("1 to {nodes} (the nodes), or fanout = \"all\""));
         checker.check(
             (1..=nodes.max(1)).contains(&receivers),
             key,

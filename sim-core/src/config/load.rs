@@ -1,7 +1,9 @@
 //! Analytical estimates of a fleet's capacity, load and latency. They need no simulation.
 
 use super::setup::work;
-use super::{Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, calls};
+use super::{
+    Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, downstream_calls,
+};
 use crate::base::latency_table::LatencyTable;
 use crate::base::rng::{Purpose, stream};
 use crate::base::time::{Nanos, seconds};
@@ -16,8 +18,11 @@ impl Scenario {
     /// serve: capacity x speed / mean service time, limited by their dependencies.
     pub fn capacity_per_s(&self) -> f64 {
         let top_priority = self.servers.iter().map(|group| group.priority).min();
-        let primary = self.servers.iter().filter(|group| Some(group.priority) == top_priority);
-        calls::capacity_per_s(primary.map(|group| (group, self.served_per_s(group))))
+        let primary = self
+            .servers
+            .iter()
+            .filter(|group| Some(group.priority) == top_priority);
+        downstream_calls::capacity_per_s(primary.map(|group| (group, self.served_per_s(group))))
     }
 
     /// Estimates the requests per second that all servers in `group` can serve.
@@ -100,7 +105,10 @@ impl Scenario {
         }
         let written = Keys::written(|keys| scenario.workload.keys(keys));
         let arrivals = written.into_iter().find(|(key, _)| key == "arrivals");
-        arrivals.expect("a workload always writes its arrivals").1.to_string()
+        arrivals
+            .expect("a workload always writes its arrivals")
+            .1
+            .to_string()
     }
 
     /// Estimates the mean service time over all initial servers, assuming equal utilization.

@@ -24,7 +24,12 @@ settings! {
         /// Load balancers that a starting one contacts to join. If all of them are down, the
         /// cluster can form in separate parts.
         "seeds" => seeds: Range<u32> = 0..DEFAULT_SEEDS_END,
-            Special("ids", "ids of nodes, 0..3 (3 excluded)", read_ids, |ids| Written::text(&format!("{ids:?}"))),
+            Special {
+                unit: "ids",
+                range_text: "ids of nodes, 0..3 (3 excluded)",
+                read: read_ids,
+                write: |ids| Written::text(&format!("{ids:?}")),
+            },
             "0..3";
         => Self::check;
     }
@@ -53,10 +58,12 @@ impl MembershipConfig {
 
     fn check(&self, checker: &mut Checker) {
         let seeds = &self.seeds;
-        let message = "names no node: none could join; help: the end is excluded: 0..1 is node 0";
+        let message = ErrorMessage::new("names no node: none could join")
+            .help("the end is excluded: 0..1 is node 0");
         checker.check(seeds.start < seeds.end, "seeds", &["nodes.count"], message);
         let nodes = checker.limits.nodes;
-        let message = format_args!("there are no such nodes; allowed: ids within 0..{nodes}");
+        let message =
+            ErrorMessage::new("there are no such nodes").allowed(format!("ids within 0..{nodes}"));
         checker.check(seeds.end <= nodes, "seeds", &["nodes.count"], message);
     }
 }

@@ -1,6 +1,6 @@
 //! The `[[requests]]` tables: kinds of requests whose cost differs from the default.
 
-use super::fleet::is_name;
+use super::topology::is_name;
 use super::{ClosedLoop, FRONT, Scenario, TokenCounts};
 use crate::document::prelude::*;
 use crate::model::distribution::ServiceDistribution;
@@ -69,7 +69,10 @@ pub(super) fn mean_ns(kinds: &[RequestKind], default_ns: f64) -> f64 {
                 .as_ref()
                 .map_or(0.0, |service| service.mean_ns() - default_ns)
     };
-    kinds.iter().map(extra_ns).fold(default_ns, |sum, ns| sum + ns)
+    kinds
+        .iter()
+        .map(extra_ns)
+        .fold(default_ns, |sum, ns| sum + ns)
 }
 
 impl Scenario {
@@ -105,18 +108,25 @@ impl Scenario {
                     .policies
                     .iter()
                     .any(|policy| policy.name() == kind.name);
-            let message = "cannot stand before a metric; allowed: 1 to 100 letters, digits, `-` and `_`, \
-                           other than `usual`, `front` and the names of other kinds and of policies";
+            let message = ErrorMessage::new("cannot stand before a metric").allowed(
+                "1 to 100 letters, digits, `-` and `_`, other than `usual`, `front` and the \
+                 names of other kinds and of policies",
+            );
             let is_valid = is_name(&kind.name) && !kind.name.contains('.') && !is_taken;
             checker.check(is_valid, &format!("{key}.name"), &[], message);
-            let message = "nobody sends these; help: write share = 0.1, or closed_loop";
+            let message =
+                ErrorMessage::new("nobody sends these").help("write share = 0.1, or closed_loop");
             let is_valid = kind.share_ppm > 0 || kind.closed_loop.is_some();
             checker.check(is_valid, &key, &[&format!("{key}.share")], message);
             let (is_valid, message) = if self.workload.tokens.is_some() {
-                let message = "servers count tokens; help: write tokens = { prompt = 4000, output = 500 }, and no `service`";
+                let message = ErrorMessage::new("servers count tokens")
+                    .help("write tokens = { prompt = 4000, output = 500 }, and no `service`");
                 (kind.tokens.is_some() && kind.service.is_none(), message)
             } else {
-                let message = "no server counts tokens; help: write service.exponential.mean = \"1s\", and neither `tokens` nor `priority`";
+                let message = ErrorMessage::new("no server counts tokens").help(
+                    "write service.exponential.mean = \"1s\", and neither `tokens` nor \
+                     `priority`",
+                );
                 (
                     kind.service.is_some() && kind.tokens.is_none() && kind.priority == 0,
                     message,
@@ -129,14 +139,18 @@ impl Scenario {
             .iter()
             .map(|kind| u64::from(kind.share_ppm))
             .sum();
-        let message = "their shares are more than all requests; allowed: 1 together";
-        checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
         let message =
-            "the trace states how long requests take; help: leave `service` out of the trace";
+            ErrorMessage::new("their shares are more than all requests").allowed("1 together");
+        checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
+        let message = ErrorMessage::new("the trace states how long requests take")
+            .help("leave `service` out of the trace");
         let is_valid = self.requests.is_empty() || !self.workload.states_service();
         checker.check(is_valid, "requests", &[], message);
-        let message = "`handshake`, and [[requests]] with a `service`, are not possible yet where servers have a memory; \
-                       help: take them out, or `memory`";
+        let message = ErrorMessage::new(
+            "`handshake`, and [[requests]] with a `service`, are not possible yet where servers \
+             have a memory",
+        )
+        .help("take them out, or `memory`");
         checker.check(
             !self.nodes_state_work() || !self.has_memory(),
             "servers",

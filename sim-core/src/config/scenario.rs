@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::fleets::fleet_key;
-use super::guessed::settle;
+use super::assumptions::settle;
+use super::dependencies::fleet_key;
 use super::keys::explain_misplaced;
 use super::load::lookahead_ns;
 use super::requests::request_kinds;
@@ -125,12 +125,12 @@ settings! {
 }
 
 /// Reads the duration from the `warmup` key. [`IsAuto`] reads the same key into a second field.
-const WARMUP: Special<Nanos> = Special(
-    "time",
-    "0 to below duration, or auto",
-    |reader, item| Or("auto", TIME).read(reader, item).flatten(),
-    |ns| Written::text(&format_duration(*ns)),
-);
+const WARMUP: Special<Nanos> = Special {
+    unit: "time",
+    range_text: "0 to below duration, or auto",
+    read: |reader, item| Or("auto", TIME).read(reader, item).flatten(),
+    write: |ns| Written::text(&format_duration(*ns)),
+};
 
 /// Reads whether the `warmup` key is `"auto"`.
 struct IsAuto;
@@ -237,12 +237,17 @@ impl Source<'_> {
         };
         let mut reader = SettingsReader::new(Some(self.read), texts);
         reader.metrics = self.metrics;
-        reader.of_balancers = &systems::OF_BALANCERS;
+        reader.of_balancers = &proxy_profiles::OF_BALANCERS;
 
-        let dependencies = fleets::find(&mut root, &mut reader, self);
+        let dependencies = dependencies::discover(&mut root, &mut reader, self);
         let mut scenario = Scenario::read(&mut reader, &root, self.custom);
-        errors.extend(systems::errors(&mut scenario, &root, &mut reader));
-        errors.extend(fleets::read(dependencies, &mut scenario, &reader, self));
+        errors.extend(proxy_profiles::errors(&mut scenario, &root, &mut reader));
+        errors.extend(dependencies::read(
+            dependencies,
+            &mut scenario,
+            &reader,
+            self,
+        ));
         if errors.is_empty() {
             let error = self.check.and_then(|check| check(&scenario));
             errors.extend(error.map(|error| reader.locate(error)));
@@ -435,14 +440,12 @@ impl Scenario {
 
     /// Runs the checks that involve several keys.
     fn check(&self, checker: &mut Checker) {
-        let message = "cannot be part of a file name; \
-                       allowed: 1 to 100 letters, digits, `-`, `_` and `.`, not starting with `.`";
+        let message = ErrorMessage::new("cannot be part of a file name")
+            .allowed("1 to 100 letters, digits, `-`, `_` and `.`, not starting with `.`");
         let is_valid_name = is_name(&self.name) && !self.name.starts_with('.');
         checker.check(is_valid_name, "name", &[], message);
-        let message = format_args!(
-            "nothing would be measured: it must be below the duration; allowed: 0s to below {}",
-            format_duration(self.duration_ns)
-        );
+        let message = ErrorMessage::new("nothing would be measured: it must be below the duration")
+            .allowed(format!("0s to below {}", format_duration(self.duration_ns)));
         checker.check(
             self.warmup_ns < self.duration_ns,
             "warmup",
@@ -450,22 +453,22 @@ impl Scenario {
             message,
         );
         let window = self.window();
-        let message = format_args!(
-            "nothing would be measured: warm-up and duration are rounded up to the control interval \
-             of {}; allowed: above {}",
-            format_duration(self.engine.quantum_ns),
-            format_duration(window.start)
-        );
+        let message = ErrorMessage::new(format!(
+            "nothing would be measured: warm-up and duration are rounded up to the control \
+             interval of {}",
+            format_duration(self.engine.quantum_ns)
+        ))
+        .allowed(format!("above {}", format_duration(window.start)));
         let depends_on = ["warmup", "engine.quantum", "engine.tick", "network"];
         checker.check(!window.is_empty(), "duration", &depends_on, message);
         // A confidence interval needs at least two replications.
         let has_spread = self.target.is_empty() || self.replications > 1;
-        let message = "is out of range; allowed: a whole number, 2 to 1000000";
+        let message = ErrorMessage::new("is out of range").allowed("a whole number, 2 to 1000000");
         checker.check(has_spread, "replications", &[], message);
-        let message = format_args!(
-            "is out of range; allowed: a whole number, {} (the replications) to 1000000",
+        let message = ErrorMessage::new("is out of range").allowed(format!(
+            "a whole number, {} (the replications) to 1000000",
             self.replications
-        );
+        ));
         let is_in_range = (self.replications..=1_000_000).contains(&self.replications_max);
         checker.check(is_in_range, "replications_max", &["replications"], message);
         let longest_ns = self.duration_ns.saturating_add(self.drain_ns);
@@ -479,24 +482,26 @@ impl Scenario {
         self.check_requests(checker);
         self.check_tokens(checker);
         zones::check(self, checker);
-        fault_checks::check(self, checker);
+        faults::validate::check(self, checker);
     }
 
     fn check_fleet(&self, checker: &mut Checker) {
         let groups = self.servers.len();
-        let message = format_args!(
-            "{groups} groups are too many; allowed: {MAX_GROUPS}; \
-             help: servers that are alike are one group: write their `count`"
-        );
+        let message = ErrorMessage::new(format!("{groups} groups are too many"))
+            .allowed(format!("{MAX_GROUPS}"))
+            .help("servers that are alike are one group: write their `count`");
         checker.check(groups <= MAX_GROUPS, "servers", &[], message);
         for (index, group) in self.servers.iter().enumerate() {
             let mut earlier = self.servers[..index].iter();
-            let duplicate = group.name.as_ref().and_then(|name| earlier.position(|other| other.name.as_ref() == Some(name)));
-            let message = format!(
-                "is also the name of servers.{}; \
-                 help: a fault must know which group is meant: give each its own name",
+            let duplicate = group
+                .name
+                .as_ref()
+                .and_then(|name| earlier.position(|other| other.name.as_ref() == Some(name)));
+            let message = ErrorMessage::new(format!(
+                "is also the name of servers.{}",
                 duplicate.unwrap_or_default()
-            );
+            ))
+            .help("a fault must know which group is meant: give each its own name");
             checker.check(
                 duplicate.is_none(),
                 &format!("servers.{index}.name"),
@@ -505,20 +510,26 @@ impl Scenario {
             );
         }
         let message =
-            "is nobody: without heartbeats no server makes itself known; help: take it out";
+            ErrorMessage::new("is nobody: without heartbeats no server makes itself known")
+                .help("take it out");
         let can_discover_servers = self.health.discovery.configured || self.heartbeat.is_on;
-        checker.check(can_discover_servers, "discovery.initial", &["heartbeat"], message);
-        let (servers, nodes) = (checker.limits.servers_ever, self.nodes.count);
-        let message = format_args!(
-            "are too many; allowed: {SERVERS_MAX} in all groups and add faults together"
+        checker.check(
+            can_discover_servers,
+            "discovery.initial",
+            &["heartbeat"],
+            message,
         );
+        let (servers, nodes) = (checker.limits.servers_ever, self.nodes.count);
+        let message = ErrorMessage::new("are too many").allowed(format!(
+            "{SERVERS_MAX} in all groups and add faults together"
+        ));
         checker.check(servers <= SERVERS_MAX, "servers", &[], message);
         // A billion server states take about 30 GB.
         let states = servers.saturating_mul(nodes.into());
-        let message = format_args!(
-            "every node has a view of every server: {states} states; \
-             allowed: nodes x servers at most 1000000000"
-        );
+        let message = ErrorMessage::new(format!(
+            "every node has a view of every server: {states} states"
+        ))
+        .allowed("nodes x servers at most 1000000000");
         checker.check(
             states <= 1_000_000_000,
             "nodes.count",
@@ -528,28 +539,33 @@ impl Scenario {
     }
 
     fn check_policies(&self, checker: &mut Checker) {
-        let message = "there is none; help: add [policy.lowest_latency]";
+        let message = ErrorMessage::new("there is none").help("add [policy.lowest_latency]");
         checker.check(!self.policies.is_empty(), "policy", &[], message);
         for (index, policy) in self.policies.iter().enumerate() {
             let name = policy.name();
             checker.below(&format!("policy.{name}"), |checker| {
-                let is_new = self.policies[..index].iter().all(|earlier| earlier.name() != name);
-                let message = "is there twice: its results would share a name; \
-                               help: run the variants one by one, with --set";
+                let is_new = self.policies[..index]
+                    .iter()
+                    .all(|earlier| earlier.name() != name);
+                let message = ErrorMessage::new("is there twice: its results would share a name")
+                    .help("run the variants one by one, with --set");
                 checker.check(is_new, "", &[], message);
                 let is_name = (1..=1000).contains(&name.chars().count());
-                let message = "is no name; allowed: 1 to 1000 characters";
+                let message = ErrorMessage::new("is no name").allowed("1 to 1000 characters");
                 checker.check(is_name, "", &[], message);
-                let message = "routes requests by their keys, and they have none; \
-                               help: add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]";
+                let message =
+                    ErrorMessage::new("routes requests by their keys, and they have none")
+                        .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
                 let needs = policy.needs();
                 let has_prompts = needs.prompts && self.workload.tokens.is_some();
                 let has_keys = !needs.keys || has_prompts || self.workload.has_keys();
                 checker.check(has_keys, "", &["workload"], message);
-                let message = "uses what servers report with heartbeats, and they are off; \
-                               help: leave out heartbeat = \"off\"";
+                let message =
+                    ErrorMessage::new("uses what servers report with heartbeats, and they are off")
+                        .help("leave out heartbeat = \"off\"");
                 let gets_reports = self.heartbeat.is_on || needs.poll_ns.is_some();
-                let has_needed_reports = gets_reports || !(needs.heartbeats || needs.notes == Some(Notice::Heartbeats));
+                let has_needed_reports =
+                    gets_reports || !(needs.heartbeats || needs.notes == Some(Notice::Heartbeats));
                 checker.check(has_needed_reports, "", &["heartbeat"], message);
                 policy.clone().keys(&mut Keys::Check(checker));
                 policy.check(checker);

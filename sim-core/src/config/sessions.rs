@@ -123,27 +123,38 @@ impl Scenario {
         }) = sessions
         {
             let is_open_loop = *arrivals != Arrivals::Nothing;
-            let message = "is missing: how many sessions are open at any time? \
-                           help: write sessions = { count = 10000 }";
+            let message = ErrorMessage::new(
+                "is missing: how many sessions are open at any time? help: write sessions = { \
+                 count = 10000 }",
+            );
             checker.check(
                 count.is_some() || !is_open_loop,
                 "workload.sessions.count",
                 &[],
                 message,
             );
-            let message = "each client of closed_loop is a session; help: leave it out";
+            let message =
+                ErrorMessage::new("each client of closed_loop is a session").help("leave it out");
             checker.check(
                 count.is_none() || is_open_loop,
                 "workload.sessions.count",
                 &[],
                 message,
             );
-            let message = "is of questions and answers, and nobody says how long they are; \
-                           help: add tokens = { prompt = 500, output = 200 } to [workload], or leave it out";
+            let message = ErrorMessage::new(
+                "is of questions and answers, and nobody says how long they are",
+            )
+            .help("add tokens = { prompt = 500, output = 200 } to [workload], or leave it out");
             let is_valid = !history || self.workload.tokens.is_some();
-            checker.check(is_valid, "workload.sessions.history", &["workload"], message);
+            checker.check(
+                is_valid,
+                "workload.sessions.history",
+                &["workload"],
+                message,
+            );
             let message =
-                "adds what was said to prompts, and those of the trace have it; help: leave it out";
+                ErrorMessage::new("adds what was said to prompts, and those of the trace have it")
+                    .help("leave it out");
             let is_valid = !history || !states_tokens(arrivals);
             checker.check(
                 is_valid,
@@ -151,12 +162,18 @@ impl Scenario {
                 &["workload.arrivals"],
                 message,
             );
-            let message = "is missing: conversations that never end outgrow any memory; \
-                           help: write requests = 5, the mean number of questions";
+            let message =
+                ErrorMessage::new("is missing: conversations that never end outgrow any memory")
+                    .help("write requests = 5, the mean number of questions");
             let is_valid = !history || requests.is_some();
-            checker.check(is_valid, "workload.sessions.requests", &["workload"], message);
-            let message = "requests have no keys that a session could keep; \
-                           help: add keys.uniform = { count = 10000 } to [workload]";
+            checker.check(
+                is_valid,
+                "workload.sessions.requests",
+                &["workload"],
+                message,
+            );
+            let message = ErrorMessage::new("requests have no keys that a session could keep")
+                .help("add keys.uniform = { count = 10000 } to [workload]");
             let has_keys = !keep_key || self.workload.asks_for_keys();
             checker.check(
                 has_keys,
@@ -166,12 +183,12 @@ impl Scenario {
             );
         }
         let has_sessions = sessions.is_some();
-        let message = "hashes sessions, and there are none; \
-                       help: add sessions = { count = 10000 } to [workload]";
+        let message = ErrorMessage::new("hashes sessions, and there are none")
+            .help("add sessions = { count = 10000 } to [workload]");
         let is_valid = has_sessions || self.workload.hash_on == HashOn::Key;
         checker.check(is_valid, "workload.hash_on", &[], message);
-        let message = "keeps sessions at their server, and there are none; \
-                       help: add sessions = { count = 10000 } to [workload]";
+        let message = ErrorMessage::new("keeps sessions at their server, and there are none")
+            .help("add sessions = { count = 10000 } to [workload]");
         checker.check(
             self.sticky.is_none() || has_sessions,
             "sticky",

@@ -114,14 +114,7 @@ settings! {
         "clients" => clients: u32 = 100, count(1..=100_000_000).of("clients"), "required";
         /// Think time between a response and the client's next request, and before its first
         /// request.
-        "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 }, Reworded(&[
-            ("Mean service time at speed 1", "Mean time a client thinks"),
-            ("service time", "thought"),
-            ("Higher: less capacity, more latency", "Longer: less load"),
-            ("Higher: less capacity, more spread", "Longer: less load"),
-            ("Higher: less capacity", "Longer: less load"),
-            ("Its mean sets the capacity", "Longer: less load"),
-        ], OneOf), "required";
+        "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 }, Like { other: "servers.N.service", default: None, inner: OneOf }, "required";
     }
 
     /// Long-lived client connections. The policy selects a server per connection instead of per
@@ -193,7 +186,12 @@ settings! {
         /// Time after the last attempt at which the request is also sent to another server. A
         /// percentile refers to the latencies that the load balancer has measured.
         "after" => after: HedgeAfter = HedgeAfter::Percentile(95.0),
-            Special("time or percentile", "above 0, or p50, p99.9 ...", HedgeAfter::read, HedgeAfter::write),
+            Special {
+                unit: "time or percentile",
+                range_text: "above 0, or p50, p99.9 ...",
+                read: HedgeAfter::read,
+                write: HedgeAfter::write,
+            },
             "required";
         /// Maximum number of hedges per request.
         "max" => max: u32 = 1, count(1..=10).of("hedges");
@@ -208,7 +206,8 @@ settings! {
 
 impl Backoff {
     fn check(&self, checker: &mut Checker) {
-        let message = "is shorter than the first wait, `base`; help: raise max, or lower base";
+        let message = ErrorMessage::new("is shorter than the first wait, `base`")
+            .help("raise max, or lower base");
         checker.check(self.base_ns <= self.max_ns, "max", &["base"], message);
     }
 }
@@ -360,12 +359,12 @@ impl WorkloadConfig {
             attempts: Attempts { retries, .. },
             ..
         } = self;
-        let message = "the trace brings its own keys; \
-                       help: leave out workload.keys, or the trace's `key`";
+        let message = ErrorMessage::new("the trace brings its own keys")
+            .help("leave out workload.keys, or the trace's `key`");
         let has_keys = self.has_traced_keys();
         checker.check(keys.is_none() || !has_keys, "keys", &["arrivals"], message);
-        let message = "the trace states service times, and clients know none; \
-                       help: leave `service` out of the trace: the servers' distributions decide then";
+        let message = ErrorMessage::new("the trace states service times, and clients know none")
+            .help("leave `service` out of the trace: the servers' distributions decide then");
         let is_open_loop = closed_loop.is_none();
         let is_valid = is_open_loop || !self.states_service();
         checker.check(
@@ -374,24 +373,24 @@ impl WorkloadConfig {
             &["arrivals.trace.service"],
             message,
         );
-        let message = "are for the tokens of answers, and there are none; \
-                       help: add tokens = { prompt = 500, output = 200 }, or leave them out";
+        let message = ErrorMessage::new("are for the tokens of answers, and there are none")
+            .help("add tokens = { prompt = 500, output = 200 }, or leave them out");
         checker.check(
             self.goals.is_none() || self.tokens.is_some(),
             "goals",
             &["tokens"],
             message,
         );
-        let message = "nothing arrives; \
-                       help: write arrivals.poisson = { rate = \"70%\" }, or arrivals.closed_loop";
+        let message = ErrorMessage::new("nothing arrives")
+            .help("write arrivals.poisson = { rate = \"70%\" }, or arrivals.closed_loop");
         checker.check(
             !is_open_loop || *arrivals != Arrivals::Nothing,
             "arrivals",
             &[],
             message,
         );
-        let message = "no attempt times out: `timeout` ends the whole request; \
-                       help: add attempt_timeout to workload.retries, or leave \"timed_out\" out";
+        let message = ErrorMessage::new("no attempt times out: `timeout` ends the whole request")
+            .help("add attempt_timeout to workload.retries, or leave \"timed_out\" out");
         let can_time_out =
             !retries.on.contains(&FailureKind::TimedOut) || retries.attempt_timeout_ns.is_some();
         checker.check(

@@ -119,12 +119,13 @@ impl Kind<TrafficWeights> for Weights {
             TrafficWeights::ByZone(weights) => weights.iter().map(|(_, weight)| *weight).collect(),
             TrafficWeights::ByNode(weights) => weights.clone(),
         };
-        let is_valid = weights.iter().all(|&weight| weight >= 0.0) && weights.iter().sum::<f64>() > 0.0;
+        let is_valid =
+            weights.iter().all(|&weight| weight >= 0.0) && weights.iter().sum::<f64>() > 0.0;
         checker.check(
             is_valid,
             "",
             &[],
-            "must be weights of 0 or more, and one above 0",
+            ErrorMessage::new("must be weights of 0 or more, and one above 0"),
         );
     }
 
@@ -227,7 +228,10 @@ impl Scenario {
         let weights = traffic.map_or_else(even, |traffic| self.node_weights(traffic));
         let (nodes, servers) = (self.node_zones(), self.server_zones());
         let share = |zone: &str| {
-            let entered = nodes.iter().zip(&weights).filter(|(name, _)| **name == zone);
+            let entered = nodes
+                .iter()
+                .zip(&weights)
+                .filter(|(name, _)| **name == zone);
             let entered: f64 = entered.map(|(_, weight)| weight).sum();
             let local_servers = servers.iter().filter(|name| **name == zone).count();
             (
@@ -276,8 +280,8 @@ pub(super) fn ranges(ids: impl Iterator<Item = u32>) -> Vec<Range<u32>> {
 pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
     let Scenario { network, zones, .. } = scenario;
     let names = scenario.zone_names();
-    let message = "needs zones, and there are none; \
-                   help: write count = { a = 2, b = 2 }, say, in [nodes] and in each [[servers]]";
+    let message = ErrorMessage::new("needs zones, and there are none")
+        .help("write count = { a = 2, b = 2 }, say, in [nodes] and in each [[servers]]");
     for (key, is_used) in [
         ("zones", *zones != ZoneRule::All),
         ("network.between_zones", network.between_zones.is_some()),
@@ -287,15 +291,16 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
             !is_used || !names.is_empty(),
             key,
             &["servers", "nodes.count"],
-            message,
+            message.clone(),
         );
     }
     if !names.is_empty() {
         check_counts(scenario, &names, checker);
         check_zone_names(scenario, &names, checker);
         check_heartbeat_delay(scenario, checker);
-        let message = "says which servers are used, and so does servers.N.priority; \
-                       help: write zones = \"all\", or take the priorities out";
+        let message =
+            ErrorMessage::new("says which servers are used, and so does servers.N.priority")
+                .help("write zones = \"all\", or take the priorities out");
         let is_unambiguous = *zones == ZoneRule::All || !scenario.has_tiers();
         checker.check(is_unambiguous, "zones", &["servers"], message);
         check_zone_rule(scenario, &names, checker);
@@ -323,18 +328,18 @@ fn check_counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         servers.chain([("nodes.count".to_owned(), &nodes.by_zone, nodes.count)])
     {
         let (first, second) = (names[0], names.get(1).unwrap_or(&"b"));
-        let message = format_args!(
-            "does not say in which zones they are, and other counts do; \
-             help: write {{ {first} = {}, {second} = {} }}, say",
+        let message = ErrorMessage::new(
+            "does not say in which zones they are, and other counts do",
+        )
+        .help(format!(
+            "write {{ {first} = {}, {second} = {} }}, say",
             count.div_ceil(2),
             count / 2
-        );
+        ));
         checker.check(!by_zone.is_empty() || count == 0, &key, &[], message);
     }
-    let message = format_args!(
-        "in {} zones are too many; allowed: {MAX_ZONES} zones",
-        names.len()
-    );
+    let message = ErrorMessage::new(format!("in {} zones are too many", names.len()))
+        .allowed(format!("{MAX_ZONES} zones"));
     checker.check(
         names.len() <= MAX_ZONES,
         "nodes.count",
@@ -365,7 +370,8 @@ fn check_zone_rule(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         let is_served = to
             .iter()
             .any(|(zone, weight)| *weight > 0.0 && !is_empty(zone));
-        let message = "sends requests nowhere; allowed: a weight above 0 for a zone with servers";
+        let message = ErrorMessage::new("sends requests nowhere")
+            .allowed("a weight above 0 for a zone with servers");
         checker.check(is_served, &key, &["servers"], message);
     }
 }
@@ -384,12 +390,14 @@ fn check_zone_names(scenario: &Scenario, names: &[&str], checker: &mut Checker) 
             format!("servers.{}.count.{name}", index.unwrap_or_default())
         };
         let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-        let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(usable);
-        let message = "cannot name a zone; allowed: letters, digits, `-` and `_`, a letter first";
+        let is_valid =
+            name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(usable);
+        let message = ErrorMessage::new("cannot name a zone")
+            .allowed("letters, digits, `-` and `_`, a letter first");
         checker.check(is_valid, &key, &[], message);
         let is_group = |group: &ServerGroup| group.name.as_deref() == Some(name);
-        let message = "is also the name of a group of servers; \
-                       help: a fault must know which is meant: give one of them another name";
+        let message = ErrorMessage::new("is also the name of a group of servers")
+            .help("a fault must know which is meant: give one of them another name");
         checker.check(!scenario.all_groups().any(is_group), &key, &[], message);
     }
 }
@@ -414,11 +422,13 @@ fn check_heartbeat_delay(scenario: &Scenario, checker: &mut Checker) {
     let Some(oldest_ns) = delay.and_then(|delay| scenario.too_old_ns(delay)) else {
         return;
     };
-    let message = format_args!(
-        "servers of other zones would look failed between two of their heartbeats; \
-         help: write a heartbeat.failure_timeout above {}",
+    let message = ErrorMessage::new(
+        "servers of other zones would look failed between two of their heartbeats",
+    )
+    .help(format!(
+        "write a heartbeat.failure_timeout above {}",
         format_duration(oldest_ns)
-    );
+    ));
     checker.check(false, "network.between_zones", &["heartbeat"], message);
 }
 
@@ -438,27 +448,29 @@ fn check_traffic(scenario: &Scenario, checker: &mut Checker) {
         .as_ref()
         .is_none_or(|shift| shift.at_ns < scenario.duration_ns);
     let end = format_duration(scenario.duration_ns);
-    let message = format_args!("the run has ended by then; allowed: 0s to below {end}");
+    let message =
+        ErrorMessage::new("the run has ended by then").allowed(format!("0s to below {end}"));
     checker.check(is_in_time, "nodes.shift.at", &["duration"], message);
     for (key, traffic) in first.into_iter().chain(later) {
         match traffic {
             TrafficWeights::ByNode(weights) => {
                 let (actual, expected) = (weights.len(), nodes.count);
-                let message =
-                    format_args!("has {actual} weights; allowed: one for each of {expected} nodes");
+                let message = ErrorMessage::new(format!("has {actual} weights"))
+                    .allowed(format!("one for each of {expected} nodes"));
                 checker.check(actual == expected as usize, key, &["nodes.count"], message);
             }
             TrafficWeights::ByZone(weights) => {
                 let names = scenario.zone_names();
-                let message = "is by zone, and there are no zones; \
-                               help: write a list with a weight for each node, or nodes.count by zone";
+                let message = ErrorMessage::new("is by zone, and there are no zones")
+                    .help("write a list with a weight for each node, or nodes.count by zone");
                 checker.check(!names.is_empty(), key, &["nodes.count"], message);
                 for (zone, weight) in weights.iter().filter(|_| !names.is_empty()) {
                     let key = join(key, zone);
                     check_zone_exists(&names, zone, &key, checker);
                     let has_node = nodes.by_zone.iter().any(|(name, n)| name == zone && *n > 0);
-                    let message = "requests would enter where no load balancer is; \
-                                   help: add one to nodes.count, or take this out";
+                    let message =
+                        ErrorMessage::new("requests would enter where no load balancer is")
+                            .help("add one to nodes.count, or take this out");
                     checker.check(has_node || *weight <= 0.0, &key, &["nodes.count"], message);
                 }
             }

@@ -88,8 +88,7 @@ impl Checker {
             return;
         }
         let path = join(&self.path, key);
-        self.errors
-            .push(ConfigError::from_message(&path, message));
+        self.errors.push(ConfigError::from_message(&path, message));
         self.invalid.push(path);
     }
 }

@@ -40,7 +40,11 @@ pub struct ErrorMessage {
 impl ErrorMessage {
     /// Creates a message. `problem` is printed after the key, for example "is out of range".
     pub fn new(problem: impl Into<Cow<'static, str>>) -> Self {
-        Self { problem: problem.into(), allowed: None, help: None }
+        Self {
+            problem: problem.into(),
+            allowed: None,
+            help: None,
+        }
     }
 
     /// Adds a description of the allowed values.
@@ -100,7 +104,7 @@ impl ConfigError {
 
     /// Sets the offending value.
     #[must_use]
-    pub fn value(mut self, value: impl fmt::Display) -> Self {
+    pub fn found(mut self, value: impl fmt::Display) -> Self {
         self.found = Some(value.to_string());
         self
     }

@@ -3,14 +3,14 @@
 
 use std::ops::{Bound, RangeBounds};
 
-pub use super::compounds::{Brief, ByName, Or, Reworded, Several, Table, Tables, Within, optional};
+pub use super::combinators::{Brief, ByName, Like, Or, Several, Table, Tables, Within, optional};
 pub use super::one_of::OneOf;
 
 use super::checker::Checker;
+use super::error::ErrorMessage;
 use super::reader::{Item, SettingsReader};
 use super::settings::{Key, Written};
 use super::toml_tree::Value;
-use super::error::ErrorMessage;
 use super::units::{DURATION_NS_MAX, RawRate, format_duration, parse_rate};
 use super::values;
 use crate::base::time::Nanos;
@@ -56,7 +56,7 @@ impl Kind<String> for Text {
     }
 
     fn check(&self, value: &mut String, checker: &mut Checker) {
-        checker.check(!value.is_empty(), "", &[], "is empty");
+        checker.check(!value.is_empty(), "", &[], ErrorMessage::new("is empty"));
     }
 
     fn allowed(&self) -> (&'static str, String) {
@@ -94,36 +94,42 @@ impl<T: Copy + PartialEq> Kind<T> for Words<T> {
 }
 
 /// A value type defined by a pair of functions.
-pub struct Special<T>(
+pub struct Special<T> {
     /// Unit shown in the key reference.
-    pub &'static str,
+    pub unit: &'static str,
     /// Description of the allowed values.
-    pub &'static str,
-    /// Reads a value.
-    pub fn(&mut SettingsReader<'_>, &Item<'_>) -> Option<T>,
-    /// Writes a value.
-    pub fn(&T) -> Written,
-);
+    pub range_text: &'static str,
+    /// Reads a value. On failure, records an error and returns `None`.
+    pub read: fn(&mut SettingsReader<'_>, &Item<'_>) -> Option<T>,
+    /// Serializes a value.
+    pub write: fn(&T) -> Written,
+}
 
 impl<T> Kind<T> for Special<T> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
-        self.2(reader, item)
+        (self.read)(reader, item)
     }
 
     fn write(&self, value: &mut T) -> Written {
-        self.3(value)
+        (self.write)(value)
     }
 
     fn allowed(&self) -> (&'static str, String) {
-        (self.0, self.1.into())
+        (self.unit, self.range_text.into())
     }
 }
 
 /// A boolean.
-#[expect(non_upper_case_globals, reason = "used like the value types that are unit structs")]
-pub const Flag: Special<bool> = Special("", "true, false", values::flag, |flag| {
-    Written::Value(flag.to_string())
-});
+#[expect(
+    non_upper_case_globals,
+    reason = "used like the value types that are unit structs"
+)]
+pub const Flag: Special<bool> = Special {
+    unit: "",
+    range_text: "true, false",
+    read: values::flag,
+    write: |flag| Written::Value(flag.to_string()),
+};
 
 /// A duration in nanoseconds. The variant sets the lower bound.
 #[derive(PartialEq)]
@@ -155,14 +161,18 @@ impl Kind<Nanos> for Time {
     fn check(&self, ns: &mut Nanos, checker: &mut Checker) {
         let (ns, quantum_ns) = (*ns, checker.limits.quantum_ns);
         let is_positive = ns > 0 || *self != Self::Positive;
-        checker.check(is_positive, "", &[], "must be above 0");
-        checker.check(ns <= DURATION_NS_MAX, "", &[], "is longer than 146 years");
-        let is_long_enough = ns >= quantum_ns.max(1) || *self != Self::Quantum;
-        let message = format_args!(
-            "is too short: it happens on boundaries of the control quantum; allowed: at least {}; \
-             help: raise it, or write a shorter engine.quantum",
-            format_duration(quantum_ns)
+        checker.check(is_positive, "", &[], ErrorMessage::new("must be above 0"));
+        checker.check(
+            ns <= DURATION_NS_MAX,
+            "",
+            &[],
+            ErrorMessage::new("is longer than 146 years"),
         );
+        let is_long_enough = ns >= quantum_ns.max(1) || *self != Self::Quantum;
+        let message =
+            ErrorMessage::new("is too short: it happens on boundaries of the control quantum")
+                .allowed(format!("at least {}", format_duration(quantum_ns)))
+                .help("raise it, or write a shorter engine.quantum");
         checker.check(is_long_enough, "", &["engine", "network"], message);
     }
 
@@ -214,11 +224,7 @@ pub fn count(range: impl RangeBounds<u64>) -> Count {
     } else {
         u64::MAX
     };
-    Count {
-        min,
-        max,
-        unit: "",
-    }
+    Count { min, max, unit: "" }
 }
 
 impl Count {
@@ -255,7 +261,8 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> Kind<T> for Count {
     fn check(&self, value: &mut T, checker: &mut Checker) {
         let is_in_range = (self.min..=self.max).contains(&(*value).into());
         let (_, range) = Kind::<T>::allowed(self);
-        let message = format_args!("is out of range; allowed: a whole number, {range}");
+        let message =
+            ErrorMessage::new("is out of range").allowed(format!("a whole number, {range}"));
         checker.check(is_in_range, "", &[], message);
     }
 
@@ -338,7 +345,7 @@ impl Kind<f64> for Number {
     }
 
     fn check(&self, value: &mut f64, checker: &mut Checker) {
-        let message = format_args!("is out of range; allowed: {}", Kind::<f64>::allowed(self).1);
+        let message = ErrorMessage::new("is out of range").allowed(Kind::<f64>::allowed(self).1);
         checker.check(self.contains(*value), "", &[], message);
     }
 
@@ -410,7 +417,11 @@ pub const REQUEST_RATE: Rate = Rate {
 
 impl Kind<f64> for Rate {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
-        let Self { counts, accepts_percent, .. } = *self;
+        let Self {
+            counts,
+            accepts_percent,
+            ..
+        } = *self;
         let (problem, fix) = match &item.node.value {
             Value::Text(text) => match parse_rate(text) {
                 Ok(RawRate::PerSecond(rate)) => return Some(rate),
@@ -453,15 +464,12 @@ impl Kind<f64> for Rate {
         } else {
             &[]
         };
-        let message = format_args!(
-            "is out of range; allowed: {}",
-            Kind::<f64>::allowed(&self.range).1
-        );
+        let message =
+            ErrorMessage::new("is out of range").allowed(Kind::<f64>::allowed(&self.range).1);
         checker.check(self.range.contains(*rate), "", depends_on, message);
         let max_rate = checker.limits.rate_max;
-        let message = format_args!(
-            "no node can receive that: its clock ticks in nanoseconds; allowed: above 0, to {max_rate}/s"
-        );
+        let message = ErrorMessage::new("no node can receive that: its clock ticks in nanoseconds")
+            .allowed(format!("above 0, to {max_rate}/s"));
         checker.check(*rate <= max_rate, "", depends_on, message);
     }
 

@@ -9,7 +9,7 @@
 //! and key reference from one declaration.
 
 pub mod checker;
-pub mod compounds;
+pub mod combinators;
 pub mod error;
 pub mod kinds;
 pub mod one_of;
@@ -25,6 +25,7 @@ pub mod values;
 
 pub use overrides::{Overlay, segments, with_policy};
 pub use reader::{Item, Section, SettingsReader, Texts, covers, join, list};
+pub use settings::KeyDeclaration;
 pub use suggest::{did_you_mean, nearest};
 pub use toml_tree::{Entry, Node, Place, Text, Value, parse_file};
 pub use units::{RawRate, parse_rate};

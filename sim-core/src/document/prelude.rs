@@ -2,8 +2,8 @@
 
 pub use super::checker::{Checker, SERVER_COUNTS};
 // `whole` is an alias of `count` for structs in which a field named `count` shadows the function.
-pub use super::kinds::{count as whole, *};
 pub use super::error::ErrorMessage;
+pub use super::kinds::{count as whole, *};
 pub use super::one_of::Alternatives;
 pub use super::reader::{Item, Section, SettingsReader, covers, join};
 pub use super::settings::{Key, Keys, Settings, Written, keys_of, rows, settings};

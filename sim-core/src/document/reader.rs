@@ -143,7 +143,8 @@ impl<'a> SettingsReader<'a> {
     /// enclosing table.
     pub fn locate(&self, mut error: ConfigError) -> ConfigError {
         let mut paths = successors(Some(&*error.key), |path| Some(path.rsplit_once('.')?.0));
-        let location = paths.find_map(|path| Some((path == error.key, &self.locations.get(path)?.1)));
+        let location =
+            paths.find_map(|path| Some((path == error.key, &self.locations.get(path)?.1)));
         if let Some((is_exact, location)) = location {
             let value_text = error.found.take();
             self.set_location(&mut error, location);

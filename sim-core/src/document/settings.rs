@@ -427,7 +427,11 @@ impl Keys<'_, '_, '_> {
     /// Implements [`Self::key`] without generics. One copy per value type would make up about a
     /// tenth of the binary.
     fn any_key(&mut self, declaration: KeyDeclaration, typed: &mut dyn AnyKey) {
-        let KeyDeclaration { key, meaning, default_text } = declaration;
+        let KeyDeclaration {
+            key,
+            meaning,
+            default_text,
+        } = declaration;
         match self {
             Self::Read(reader, section) => {
                 let item = section.get(reader, key);
@@ -440,7 +444,9 @@ impl Keys<'_, '_, '_> {
                 match (pairs.iter_mut().find(|pair| pair.0 == key), typed.write()) {
                     (_, Written::Nothing) => {}
                     // Two fields may share a key.
-                    (Some((_, Written::Table(existing))), Written::Table(more)) => existing.extend(more),
+                    (Some((_, Written::Table(existing))), Written::Table(more)) => {
+                        existing.extend(more)
+                    }
                     (Some((_, existing)), written) => *existing = written,
                     (None, written) => pairs.push((key.to_owned(), written)),
                 }
@@ -456,7 +462,8 @@ impl Keys<'_, '_, '_> {
                 for error in &mut checker.errors[before..] {
                     error.found.get_or_insert_with(|| typed.write().to_string());
                     if has_derived_default && error.key.ends_with(key) && typed.is_default() {
-                        error.problem = format!("{default_text} by default, which {}", error.problem);
+                        error.problem =
+                            format!("{default_text} by default, which {}", error.problem);
                     }
                 }
             }

@@ -11,7 +11,6 @@ pub(crate) const DURATION_NS_MAX: Nanos = u64::MAX / 4;
 pub(crate) const DURATION_FORM: &str =
     "a number with a unit in quotes: \"500us\", \"1.5ms\", \"20s\" (ns, us, ms, s, min, h)";
 
-
 /// A rate as written in a file, before percentages are resolved.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum RawRate {

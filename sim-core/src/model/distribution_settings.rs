@@ -18,15 +18,15 @@ impl DelayDistribution {
             } => (("min", min_ns), ("mean", mean_ns), "above"),
         };
         checker.below(self.word(), |checker| {
-            let message = format_args!(
-                "the smallest delay must be above 0: it is the lookahead that lets servers and nodes \
-                 run independently of each other; allowed: 1ns or more; the larger, the faster the run; \
-                 help: write {} = \"10us\", say",
-                least.0
-            );
+            let message = ErrorMessage::new(
+                "the smallest delay must be above 0: it is the lookahead that lets servers and \
+                 nodes run independently of each other",
+            )
+            .allowed("1ns or more; the larger, the faster the run")
+            .help(format!("write {} = \"10us\", say", least.0));
             checker.check(least.1 > 0, least.0, &[], message);
-            let message =
-                format!("must be {word} `{}`; allowed: {word} {}", least.0, format_duration(least.1));
+            let message = ErrorMessage::new(format!("must be {word} `{}`", least.0))
+                .allowed(format!("{word} {}", format_duration(least.1)));
             let is_ordered = ns > least.1 || (ns == least.1 && word == "at least");
             checker.check(is_ordered, key, &[least.0], message);
         });
@@ -43,7 +43,12 @@ impl ServiceDistribution {
             _ => return,
         };
         checker.below(word, |checker| {
-            checker.check(is_ordered, "max", &["min"], "must be above `min`");
+            checker.check(
+                is_ordered,
+                "max",
+                &["min"],
+                ErrorMessage::new("must be above `min`"),
+            );
         });
     }
 }
@@ -157,13 +162,13 @@ impl Percentiles {
 
     fn check(&self, checker: &mut Checker) {
         let given = self.given();
-        let message = "two of them make one log-normal distribution; \
-                       allowed: exactly two of mean, p50, p90, p95, p99, p999; \
-                       help: for more of them write service.empirical";
+        let message = ErrorMessage::new("two of them make one log-normal distribution")
+            .allowed("exactly two of mean, p50, p90, p95, p99, p999")
+            .help("for more of them write service.empirical");
         let count = given.len() + usize::from(self.mean_ns.is_some());
         checker.check(count == 2, "", &[], message);
-        let message = "no log-normal distribution has both; \
-                       allowed: the higher percentile is longer, and a p99 at most 15 times the mean";
+        let message = ErrorMessage::new("no log-normal distribution has both")
+            .allowed("the higher percentile is longer, and a p99 at most 15 times the mean");
         let is_rising = given.is_sorted_by(|low, high| low.1 < high.1);
         checker.check(is_rising && self.moments().cv <= 1000.0, "", &[], message);
     }
@@ -220,14 +225,19 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
     fn check(&self, quantiles: &mut Vec<(f64, f64)>, checker: &mut Checker) {
         let ends = |q: Option<&(f64, f64)>, p: f64| q.is_some_and(|q| (q.0 - p).abs() < 1e-12);
         let is_whole = ends(quantiles.first(), 0.0) && ends(quantiles.last(), 1.0);
-        checker.check(is_whole, "", &[], "its probabilities must run from 0 to 1");
+        checker.check(
+            is_whole,
+            "",
+            &[],
+            ErrorMessage::new("its probabilities must run from 0 to 1"),
+        );
         let falling = quantiles
             .windows(2)
             .position(|q| !(q[0].0 < q[1].0 && q[0].1 <= q[1].1));
-        let message = format!(
+        let message = ErrorMessage::new(format!(
             "its probabilities and values must increase; row {} does not",
             falling.unwrap_or_default() + 2
-        );
+        ));
         checker.check(falling.is_none(), "", &[], message);
         let possible = |ns: f64| (0.0..=DURATION_NS_MAX as f64).contains(&ns);
         let mean_ns = ServiceDistribution::Empirical {
@@ -235,7 +245,8 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
         }
         .mean_ns();
         let fine = quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
-        let message = "its values must be service times: not negative, not all 0";
+        let message =
+            ErrorMessage::new("its values must be service times: not negative, not all 0");
         checker.check(fine, "", &[], message);
     }
 

@@ -60,9 +60,14 @@ impl KeysConfig {
 
     fn check(&self, checker: &mut Checker) {
         let fine = self.parts.len() <= PARTS_MAX;
-        checker.check(fine, "parts", &[], "are too many; allowed: up to 64");
-        let message = "are found only from the first on; \
-                       help: write those first that more keys share (shared_by)";
+        checker.check(
+            fine,
+            "parts",
+            &[],
+            ErrorMessage::new("are too many").allowed("up to 64"),
+        );
+        let message = ErrorMessage::new("are found only from the first on")
+            .help("write those first that more keys share (shared_by)");
         let fine = self
             .parts
             .is_sorted_by(|one, next| one.shared_by >= next.shared_by);

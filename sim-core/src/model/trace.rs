@@ -11,7 +11,12 @@ settings! {
         format: TraceFormat = TraceFormat::Csv(CsvColumns::default()), format_keys;
         /// The part of the trace that is replayed; its start is the start of the run.
         "window" => window_ns: Option<(Nanos, Nanos)> = None,
-            optional(Special("time", "FROM..TO", read_window, write_window)), "all";
+            optional(Special {
+                unit: "time",
+                range_text: "FROM..TO",
+                read: read_window,
+                write: write_window,
+            }), "all";
         /// Start again at the end of the trace or window.
         "loop" => repeat: bool = false, Within("true or false", Flag);
         /// Arrivals come this many times as fast. Higher: more load.
@@ -22,7 +27,13 @@ settings! {
         /// taken.
         "bad_lines_max" => bad_lines_max: f64 = 0.01, at_least(0.0).to(1.0), "0.01";
         /// Arrivals a second in the file, for `lbsim check`. No effect on results.
-        "rate" => rate: Option<f64> = None, optional(Rate("requests", "requests/time", "above 0", above(0.0)));
+        "rate" => rate: Option<f64> = None, optional(Rate {
+            counts: "requests",
+            unit: "requests/time",
+            range_text: "above 0",
+            range: above(0.0),
+            accepts_percent: false,
+        });
         /// The p99 of the recorded response times: `lbsim run` shows it beside that of the simulation. No effect on results.
         "measured_p99" => measured_p99_ns: Option<Nanos> = None, optional(TIME);
         => Self::check;
@@ -162,12 +173,12 @@ impl TraceConfig {
         let is_window = self
             .window_ns
             .is_none_or(|(from_ns, to_ns)| from_ns < to_ns);
-        let message =
-            format_args!("is empty: its end is not after its start; allowed: {WINDOW_FORM}");
+        let message = ErrorMessage::new("is empty: its end is not after its start")
+            .allowed(format!("{WINDOW_FORM}"));
         checker.check(is_window, "window", &[], message);
         if let TraceFormat::Csv(CsvColumns { prompt, output, .. }) = &self.format {
-            let message = "is only half of what servers need that count tokens; \
-                           help: name both columns, prompt and output";
+            let message = ErrorMessage::new("is only half of what servers need that count tokens")
+                .help("name both columns, prompt and output");
             let key = if prompt.is_some() { "prompt" } else { "output" };
             checker.check(prompt.is_some() == output.is_some(), key, &[], message);
         }

@@ -36,7 +36,12 @@ settings! {
         /// reported), latency_ms (as reported), age_ms (of the report), weight, capacity, same_zone (1 or 0). With this
         /// key [policy.NAME] may have any name.
         "lowest" => lowest: Expression = Expression::new("(active + 1) / weight").expect("it is valid"),
-            Special("", "an expression", Expression::read, |own| Written::text(own.text));
+            Special {
+                unit: "",
+                range_text: "an expression",
+                read: Expression::read,
+                write: |own| Written::text(own.text),
+            };
         /// So many servers are drawn at random and compared. Fewer: less of a herd where reports are old.
         "choices" => choices: Option<u32> = None, Or("all", count(1..=1_000).of("servers"));
         "capacity_gate" => capacity_gate: bool = false, Gate;

@@ -33,16 +33,12 @@ impl Parameters for MaglevConfig {
                 .filter(|&prime| prime <= TABLE_MAX)
                 .unwrap_or(TABLE_MAX)
         };
-        let message = format_args!(
-            "is not a prime number: some servers would get no keys; help: write {}",
-            prime(size.into())
-        );
+        let message = ErrorMessage::new("is not a prime number: some servers would get no keys")
+            .help(format!("write {}", prime(size.into())));
         checker.check(is_prime(size), "table_size", &[], message);
-        let message = format_args!(
-            "is too small for {servers} servers; allowed: a prime number, {servers} to {TABLE_MAX}; \
-             help: write {}",
-            prime(servers.saturating_mul(100))
-        );
+        let message = ErrorMessage::new(format!("is too small for {servers} servers"))
+            .allowed(format!("a prime number, {servers} to {TABLE_MAX}"))
+            .help(format!("write {}", prime(servers.saturating_mul(100))));
         checker.check(
             u64::from(size) >= servers,
             "table_size",

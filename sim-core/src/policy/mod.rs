@@ -81,6 +81,7 @@ pub mod prelude {
     pub use crate::base::rng::{Rng, RngExt, Stream, below};
     pub use crate::base::time::{MILLISECOND, Nanos, SECOND};
     pub use crate::document::checker::{Checker, SERVER_COUNTS};
+    pub use crate::document::error::ErrorMessage;
     pub use crate::document::kinds::{
         Flag, OneOf, Or, POSITIVE_TIME, TIME, Within, Words, above, at_least, count,
     };

@@ -27,8 +27,8 @@ settings! {
 impl Parameters for RingHashConfig {
     fn check(&self, checker: &mut Checker) {
         let (least, most) = (self.minimum_ring_size, self.maximum_ring_size);
-        let message =
-            format_args!("is out of range; allowed: minimum_ring_size ({least}) to {RING_MAX}");
+        let message = ErrorMessage::new("is out of range")
+            .allowed(format!("minimum_ring_size ({least}) to {RING_MAX}"));
         checker.check(
             least <= most,
             "maximum_ring_size",

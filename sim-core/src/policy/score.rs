@@ -64,8 +64,10 @@ settings! {
 
 impl Parameters for ScoreConfig {
     fn check(&self, checker: &mut Checker) {
-        let message = "draws in proportion to sums, and raw ones are better the lower they are; \
-                       help: leave out scale = \"raw\"";
+        let message = ErrorMessage::new(
+            "draws in proportion to sums, and raw ones are better the lower they are",
+        )
+        .help("leave out scale = \"raw\"");
         checker.check(
             !(self.pick == Pick::Weighted && self.is_raw),
             "pick",

@@ -50,15 +50,15 @@ impl LoadSignal {
 
 impl Parameters for TwoChoicesConfig {
     fn check(&self, checker: &mut Checker) {
-        let message = "a server must be chosen; allowed: a whole number, at least 1, or \"all\"";
+        let message = ErrorMessage::new("a server must be chosen")
+            .allowed("a whole number, at least 1, or \"all\"");
         checker.check(self.choices != Some(0), "choices", &[], message);
         let servers = checker.limits.servers;
         let fine = self.replacement != Some(false)
             || self.choices.is_none_or(|drawn| u64::from(drawn) <= servers);
-        let message = format_args!(
-            "there are not that many different servers; allowed: 1 to {servers}, or \"all\"; \
-             help: write choices = \"all\", or replacement = true"
-        );
+        let message = ErrorMessage::new("there are not that many different servers")
+            .allowed(format!("1 to {servers}, or \"all\""))
+            .help("write choices = \"all\", or replacement = true");
         checker.check(fine, "choices", &SERVER_COUNTS, message);
     }
 

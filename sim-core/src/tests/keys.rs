@@ -16,7 +16,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("drill", "as objective"),
     ("protocol", "as objective"),
     ("keep", "as objective"),
-    ("guessed", "it warns people: config/guessed.rs"),
+    ("guessed", "it warns people: config/assumptions.rs"),
     (
         "system",
         "it stands for other keys: config/scenario/tests.rs, tests of presets",

@@ -111,10 +111,13 @@ fn cases_parse_or_give_one_error_for_their_key() {
         {
             assert!(found.is_some() || fix.is_some(), "{row:?}: {errors:#?}");
             let origin_of_key = changes.iter().find(|change| change.0 == key);
-            let origin_of_key = origin_of_key.map(|(key, value)| Origin::Override(format!("{key}={value}")));
-            let is_located = origin_of_key.is_none_or(|origin_of_key| origin_of_key == *origin && span.is_some());
+            let origin_of_key =
+                origin_of_key.map(|(key, value)| Origin::Override(format!("{key}={value}")));
+            let is_located = origin_of_key
+                .is_none_or(|origin_of_key| origin_of_key == *origin && span.is_some());
             assert!(is_located, "{row:?}: {errors:#?}");
-            let is_truncated = |allowed: &String| allowed.ends_with(", ") || allowed.contains(", ,");
+            let is_truncated =
+                |allowed: &String| allowed.ends_with(", ") || allowed.contains(", ,");
             assert!(
                 !allowed.as_ref().is_some_and(is_truncated),
                 "{row:?}: {errors:#?}"

@@ -31,7 +31,8 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
         .map(|(index, closed_loop)| {
             let kind = scenario.requests.get(index);
             shares_ppm = kind.map_or(ALL_PPM, |kind| shares_ppm + kind.share_ppm);
-            clients_end = clients_end.saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
+            clients_end = clients_end
+                .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
             let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
             let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
             KindSetup {
@@ -104,6 +105,10 @@ impl Setup {
         } else {
             service.sample_ns(demand) as Nanos
         };
-        service_ns.saturating_add(if opens_connection { group.handshake_ns } else { 0 })
+        service_ns.saturating_add(if opens_connection {
+            group.handshake_ns
+        } else {
+            0
+        })
     }
 }

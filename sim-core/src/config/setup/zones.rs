@@ -66,7 +66,8 @@ pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &Fleet) -> Vec
         return (0..front.servers).map(|server| server % nodes).collect();
     };
     let in_zone = |name: &String| {
-        let is_in_zone = |node: &u32| zones.names[usize::from(zones.of_nodes[*node as usize])] == *name;
+        let is_in_zone =
+            |node: &u32| zones.names[usize::from(zones.of_nodes[*node as usize])] == *name;
         let near: Vec<u32> = (0..nodes).filter(is_in_zone).collect();
         if near.is_empty() {
             (0..nodes).collect()
@@ -91,7 +92,8 @@ pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &Fleet) -> Vec
 /// balancers treat all servers alike.
 pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
     if scenario.prefill_servers > 0 {
-        let set_indices = (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
+        let set_indices =
+            (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
         return Some(ServerSets {
             of: set_indices.collect(),
             rule: SetRule::Roles,

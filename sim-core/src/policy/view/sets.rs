@@ -173,7 +173,8 @@ pub struct Situation<'a> {
 impl ZoneRule {
     fn check(&self, checker: &mut Checker) {
         if let Self::LoadBand { low, high } = self {
-            let message = format_args!("is below load_band.low; allowed: at least {low}");
+            let message =
+                ErrorMessage::new("is below load_band.low").allowed(format!("at least {low}"));
             checker.check(low <= high, "load_band.high", &["load_band.low"], message);
         }
     }

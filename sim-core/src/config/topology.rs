@@ -44,22 +44,11 @@ settings! {
         /// Delay of requests from a load balancer to a server.
         "node_server" => node_server: DelayDistribution = DelayDistribution::Constant { mean_ns: 500 * MICROSECOND }, OneOf;
         /// Delay of responses and heartbeats from a server to a load balancer.
-        "server_node" => server_node: DelayDistribution = node_server.clone(), Reworded(&[
-            ("constant 500us", "as node_server"),
-            ("node to server", "server to node"),
-        ], OneOf);
+        "server_node" => server_node: DelayDistribution = node_server.clone(), like_node_server("as node_server");
         /// Delay of gossip and membership messages between load balancers.
-        "node_node" => node_node: DelayDistribution = node_server.clone(), Reworded(&[
-            ("constant 500us", "as node_server"),
-            ("node to server", "node to node"),
-            ("longer ticks, and views are older", "gossip is older when it comes"),
-            ("latency grows and views are older", "gossip is older when it comes"),
-        ], OneOf);
+        "node_node" => node_node: DelayDistribution = node_server.clone(), like_node_server("as node_server");
         /// Delay of any message between zones. It replaces the other delays.
-        "between_zones" => between_zones: Option<DelayDistribution> = None, optional(Reworded(&[
-            ("constant 500us", "as inside a zone"),
-            ("node to server", "between zones"),
-        ], OneOf)), "as inside a zone";
+        "between_zones" => between_zones: Option<DelayDistribution> = None, optional(like_node_server("as inside a zone")), "as inside a zone";
         /// Cost of one million cross-zone requests and their responses. For example, 50 kB each at
         /// 0.02 per GB costs 1. Does not affect results.
         "zone_price" => zone_price: Option<f64> = None, optional(at_least(0.0));
@@ -125,6 +114,15 @@ settings! {
     }
 }
 
+/// Returns the value type of a delay that is documented by reference to `network.node_server`.
+const fn like_node_server(default: &'static str) -> Like<OneOf> {
+    Like {
+        other: "network.node_server",
+        default: Some(default),
+        inner: OneOf,
+    }
+}
+
 const DEFAULT_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
 
 /// Visits the `service` key, which LLM servers must not set.
@@ -152,8 +150,9 @@ impl ServerGroup {
     fn check(&self, checker: &mut Checker) {
         self.check_size(checker);
         let Some(name) = &self.name else { return };
-        let message = "cannot name a group: faults would take it for ids or a share; \
-                       allowed: 1 to 100 letters, digits, `-`, `_` and `.`, a letter first";
+        let message =
+            ErrorMessage::new("cannot name a group: faults would take it for ids or a share")
+                .allowed("1 to 100 letters, digits, `-`, `_` and `.`, a letter first");
         let is_valid_name = is_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
         checker.check(is_valid_name, "name", &[], message);
     }
@@ -178,9 +177,10 @@ pub(super) fn server_groups(
         calls.for_each(|calls| calls.learn(&reader.calls));
     }
     keys.check(|checker| {
-        let message = "there are none; help: add a [[servers]] group";
+        let message = ErrorMessage::new("there are none").help("add a [[servers]] group");
         checker.check(!groups.is_empty(), "servers", &[], message);
-        let message = "no group has a server; allowed: 1 or more in one of them";
+        let message =
+            ErrorMessage::new("no group has a server").allowed("1 or more in one of them");
         let has_server = groups.is_empty() || checker.limits.servers > 0;
         checker.check(has_server, "servers.0.count", &["servers.N.count"], message);
     });
@@ -188,9 +188,13 @@ pub(super) fn server_groups(
         // With a cache, capacity depends on the hit ratio, which is not known yet.
         let is_known = groups.iter().all(|group| group.conduct.memory.is_none());
         let top_priority = groups.iter().map(|group| group.priority).min();
-        let primary = groups.iter().filter(|group| Some(group.priority) == top_priority);
-        let group_capacity = |group: &ServerGroup| f64::from(group.count) * group.requests_per_s(kinds, 0.0);
-        let capacity = calls::capacity_per_s(primary.map(|group| (group, group_capacity(group))));
+        let primary = groups
+            .iter()
+            .filter(|group| Some(group.priority) == top_priority);
+        let group_capacity =
+            |group: &ServerGroup| f64::from(group.count) * group.requests_per_s(kinds, 0.0);
+        let capacity =
+            downstream_calls::capacity_per_s(primary.map(|group| (group, group_capacity(group))));
         reader.capacity_per_s = is_known.then_some(capacity);
         let items = section.read(reader, "servers", list).unwrap_or_default();
         for (group, item) in groups.iter().zip(items) {
@@ -204,7 +208,12 @@ pub(super) fn server_groups(
 impl EngineConfig {
     /// Computes the values that the file omits. `lookahead_ns` is the smallest network delay and
     /// `heartbeat_ns` is the heartbeat interval.
-    pub(super) fn complete(&mut self, lookahead_ns: Nanos, duration_ns: Nanos, heartbeat_ns: Nanos) {
+    pub(super) fn complete(
+        &mut self,
+        lookahead_ns: Nanos,
+        duration_ns: Nanos,
+        heartbeat_ns: Nanos,
+    ) {
         let Self {
             tick_ns,
             quantum_ns,
@@ -233,7 +242,9 @@ impl EngineConfig {
     pub(super) fn check(
         &self,
         checker: &mut Checker,
-        lookahead_ns: Nanos, duration_ns: Nanos, longest_ns: Nanos,
+        lookahead_ns: Nanos,
+        duration_ns: Nanos,
+        longest_ns: Nanos,
     ) {
         let Self {
             tick_ns,
@@ -242,26 +253,26 @@ impl EngineConfig {
         } = *self;
         let (lookahead, quantum) = (format_duration(lookahead_ns), format_duration(quantum_ns));
         let is_multiple = |value: Nanos, step: Nanos| step > 0 && value.is_multiple_of(step);
-        let message = format_args!(
+        let message = ErrorMessage::new(
             "is longer than the smallest one-way delay: what is sent in one tick would have to \
-             arrive in the same one; allowed: at most {lookahead}; \
-             help: leave it out, or raise the smallest delay of [network]"
-        );
+             arrive in the same one",
+        )
+        .allowed(format!("at most {lookahead}"))
+        .help("leave it out, or raise the smallest delay of [network]");
         checker.check(
             tick_ns <= lookahead_ns,
             "engine.tick",
             &["network"],
             message,
         );
-        let message = "is longer than moments inside a tick can tell apart; \
-                       allowed: at most 536870912ns (2^29)";
+        let message = ErrorMessage::new("is longer than moments inside a tick can tell apart")
+            .allowed("at most 536870912ns (2^29)");
         checker.check(tick_ns <= TICK_NS_MAX, "engine.tick", &[], message);
-        let message = "is too long; allowed: at most 1h";
+        let message = ErrorMessage::new("is too long").allowed("at most 1h");
         checker.check(quantum_ns <= MAX_QUANTUM_NS, "engine.quantum", &[], message);
-        let message = format_args!(
-            "must divide the control quantum; allowed: a divisor of {quantum}; \
-             help: leave it out: the largest one is taken"
-        );
+        let message = ErrorMessage::new("must divide the control quantum")
+            .allowed(format!("a divisor of {quantum}"))
+            .help("leave it out: the largest one is taken");
         let fits = is_multiple(quantum_ns, tick_ns);
         checker.check(fits, "engine.tick", &["engine.quantum"], message);
         let depends_on = [
@@ -271,14 +282,13 @@ impl EngineConfig {
             "drain",
             "network",
         ];
-        let message = format_args!(
-            "must be a multiple of the control quantum; allowed: a multiple of {quantum}"
-        );
+        let message = ErrorMessage::new("must be a multiple of the control quantum")
+            .allowed(format!("a multiple of {quantum}"));
         let fits = is_multiple(sample_interval_ns, quantum_ns);
         checker.check(fits, "engine.sample_interval", &depends_on[..2], message);
         let bins = duration_ns / sample_interval_ns.max(1);
-        let message =
-            format_args!("makes {bins} bins of the time series; allowed: at most 1000000 bins");
+        let message = ErrorMessage::new(format!("makes {bins} bins of the time series"))
+            .allowed("at most 1000000 bins");
         checker.check(
             bins <= 1_000_000,
             "engine.sample_interval",
@@ -287,11 +297,15 @@ impl EngineConfig {
         );
         // Quanta are counted in 32 bits.
         let (quanta, quanta_max) = (longest_ns / quantum_ns.max(1), u32::MAX);
-        let message = format_args!(
-            "duration and drain hold {quanta} control quanta; \
-             allowed: at most {quanta_max} quanta of {quantum}; help: raise engine.quantum"
+        let message = ErrorMessage::new(format!("duration and drain hold {quanta} control quanta"))
+            .allowed(format!("at most {quanta_max} quanta of {quantum}"))
+            .help("raise engine.quantum");
+        checker.check(
+            quanta <= quanta_max.into(),
+            "duration",
+            &depends_on,
+            message,
         );
-        checker.check(quanta <= quanta_max.into(), "duration", &depends_on, message);
     }
 }
 
@@ -357,11 +371,13 @@ impl Scenario {
     pub fn groups_by_id(&self) -> impl Iterator<Item = (Range<u32>, &ServerGroup)> {
         let planned = self.all_groups().map(|group| (group.count, group));
         let mut first = 0;
-        planned.chain(self.spare_groups()).map(move |(count, group)| {
-            let ids = first..first + count;
-            first = ids.end;
-            (ids, group)
-        })
+        planned
+            .chain(self.spare_groups())
+            .map(move |(count, group)| {
+                let ids = first..first + count;
+                first = ids.end;
+                (ids, group)
+            })
     }
 }
 

@@ -104,7 +104,9 @@ impl Scenario {
 
     /// Estimates the cache miss ratio under random routing.
     pub(super) fn missing_share(&self) -> f64 {
-        1.0 - self.hit_ratio_with_keys(self.cache_capacity_keys() / f64::from(self.configured_count()).max(1.0))
+        1.0 - self.hit_ratio_with_keys(
+            self.cache_capacity_keys() / f64::from(self.configured_count()).max(1.0),
+        )
     }
 
     /// Estimates the hit ratio of one cache of the given size.
@@ -137,7 +139,8 @@ impl Scenario {
         let is_known =
             self.has_memory() && !self.workload.states_keys_or_tokens() && self.requests.is_empty();
         let input = self.workload.input_size();
-        let cached = self.hit_ratio_with_keys(self.cache_capacity_keys()) * input.shared + input.history;
+        let cached =
+            self.hit_ratio_with_keys(self.cache_capacity_keys()) * input.shared + input.history;
         is_known.then(|| cached / input.total())
     }
 
@@ -170,11 +173,12 @@ impl Scenario {
             return;
         }
         let WorkloadConfig { keys, .. } = &self.workload;
-        let message = "servers remember keys, and requests have none; \
-                       help: add keys.zipf = { count = 10000, exponent = 1.0 } to [workload], or sessions";
+        let message = ErrorMessage::new("servers remember keys, and requests have none")
+            .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload], or sessions");
         let has_keys = self.workload.has_keys() || self.workload.tokens.is_some();
         checker.check(has_keys, "servers", &["workload"], message);
-        let message = "are too many for servers that remember them; allowed: up to 2^32";
+        let message =
+            ErrorMessage::new("are too many for servers that remember them").allowed("up to 2^32");
         let is_valid = keys
             .as_ref()
             .is_none_or(|keys| keys.popularity.count() <= 1 << 32);
@@ -183,13 +187,21 @@ impl Scenario {
             let Some(memory) = &group.conduct.memory else {
                 continue;
             };
-            let message = "is missing: how much longer does a request take that finds nothing? \
-                           help: write miss.constant.mean = \"50ms\"";
+            let message = ErrorMessage::new(
+                "is missing: how much longer does a request take that finds nothing? help: \
+                 write miss.constant.mean = \"50ms\"",
+            );
             let is_valid = memory.miss.is_some() || group.conduct.tokens.is_some();
-            checker.check(is_valid, &format!("servers.{index}.memory.miss"), &[], message);
+            checker.check(
+                is_valid,
+                &format!("servers.{index}.memory.miss"),
+                &[],
+                message,
+            );
         }
-        let message = "the trace states how long requests take, whatever servers remember; \
-                       help: leave `service` out of the trace, or take servers.N.memory out";
+        let message =
+            ErrorMessage::new("the trace states how long requests take, whatever servers remember")
+                .help("leave `service` out of the trace, or take servers.N.memory out");
         let is_valid = !self.workload.states_service();
         checker.check(is_valid, "workload.arrivals.trace.service", &[], message);
     }

@@ -119,7 +119,13 @@ settings! {
     pub struct Pauses {
         /// Rate of pauses while the server is running. All service stops during a pause.
         "rate" => rate: f64 = 0.2,
-            Rate("pauses", "1/time", "above 0, to 1000000/s", above(0.0).to(1e6)), "required";
+            Rate {
+                counts: "pauses",
+                unit: "1/time",
+                range_text: "above 0, to 1000000/s",
+                range: above(0.0).to(1e6),
+                accepts_percent: false,
+            }, "required";
         /// Distribution of the length of a pause.
         "length" => length: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 },
             Brief("distribution", "as servers.N.service", OneOf), "required";
@@ -173,21 +179,24 @@ impl Conduct {
         let is_sharing = self.discipline == Discipline::ProcessorSharing;
         let is_fifo = self.discipline == Discipline::Fifo;
         let message = if is_sharing {
-            "needs a queue, and processor_sharing has none; \
-             help: take it out, or discipline = \"fifo\"; a smaller backlog refuses sooner"
+            ErrorMessage::new("needs a queue, and processor_sharing has none")
+                .help("take it out, or discipline = \"fifo\"; a smaller backlog refuses sooner")
         } else {
-            "switches to what discipline = \"lifo\" does always; \
-             help: take it out, or discipline = \"fifo\""
+            ErrorMessage::new("switches to what discipline = \"lifo\" does always")
+                .help("take it out, or discipline = \"fifo\"")
         };
         for (key, is_valid) in [
-            ("shed.queue_timeout", queue_timeout_ns.is_none() || !is_sharing),
+            (
+                "shed.queue_timeout",
+                queue_timeout_ns.is_none() || !is_sharing,
+            ),
             ("shed.codel", codel.is_none() || !is_sharing),
             ("shed.adaptive_lifo", adaptive_lifo.is_none() || is_fifo),
         ] {
-            checker.check(is_valid, key, &["discipline"], message);
+            checker.check(is_valid, key, &["discipline"], message.clone());
         }
-        let message = "is not possible yet where servers count tokens; \
-                       help: let the proxies before them call";
+        let message = ErrorMessage::new("is not possible yet where servers count tokens")
+            .help("let the proxies before them call");
         let is_valid = self.calls.is_none() || self.tokens.is_none();
         checker.check(is_valid, "calls", &["tokens"], message);
     }
@@ -195,11 +204,13 @@ impl Conduct {
 
 impl CoDel {
     fn check(&self, checker: &mut Checker) {
-        let message = format_args!(
-            "is no longer than the target: one long wait would shed the next; \
-             allowed: above {}, the target; help: twenty times the target is usual",
-            format_duration(self.target_ns)
-        );
+        let message =
+            ErrorMessage::new("is no longer than the target: one long wait would shed the next")
+                .allowed(format!(
+                    "above {}, the target",
+                    format_duration(self.target_ns)
+                ))
+                .help("twenty times the target is usual");
         checker.check(
             self.interval_ns > self.target_ns,
             "interval",

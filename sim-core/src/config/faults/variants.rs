@@ -1,8 +1,8 @@
 //! Sensitivity checks: variants of a scenario in which a fault behaves differently, which may
 //! change the ranking of the policies.
 
-use super::{FaultKind, Scenario};
 use crate::base::time::SECOND;
+use crate::config::{FaultKind, Scenario};
 
 impl Scenario {
     /// Returns the variants that differ from this scenario, each with a description for the user.
@@ -24,7 +24,10 @@ impl Scenario {
         }
         let mut notified = self.clone();
         let default_health = (!self.heartbeat.is_on).then_some(&mut notified.health);
-        let systems = notified.systems.values_mut().map(|system| &mut system.health);
+        let systems = notified
+            .systems
+            .values_mut()
+            .map(|system| &mut system.health);
         let mut has_static_list = false;
         for health in default_health.into_iter().chain(systems) {
             has_static_list |= health.discovery.delay_ns.is_none();

@@ -92,7 +92,10 @@ impl Scenario {
     /// Returns the cost of calling this fleet as a dependency.
     pub(super) fn cost_of_calls(&self) -> CallCost {
         let network_ns = self.network.round_trip_ns() + self.hop_ns() as f64;
-        CallCost { latency_ns: self.service_ns_mean() + network_ns, capacity_per_s: self.capacity_per_s() }
+        CallCost {
+            latency_ns: self.service_ns_mean() + network_ns,
+            capacity_per_s: self.capacity_per_s(),
+        }
     }
 
     /// Recomputes the expected arrival rate of each dependency. Call it after changing the load.

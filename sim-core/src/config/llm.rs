@@ -8,6 +8,14 @@ use crate::model::distribution_settings::Moments;
 use crate::model::key_parts::{KeyParts, KeysConfig, PromptKind, RecordedPrompt};
 use crate::policy::view::sets::ZoneRule;
 
+const TOKEN_RATE: Rate = Rate {
+    counts: "tokens",
+    unit: "tokens/time",
+    range_text: "1/s to 1e9/s",
+    range: at_least(1.0).to(1e9),
+    accepts_percent: false,
+};
+
 settings! {
     /// An LLM inference server such as vLLM.
     ///
@@ -18,7 +26,7 @@ settings! {
     #[derive(Copy)]
     pub struct TokensConfig {
         /// Prefill throughput of an idle server, in prompt tokens.
-        "prefill" => prefill_per_s: f64 = 15_928.0, Rate("tokens", "tokens/time", "1/s to 1e9/s", at_least(1.0).to(1e9)), "required";
+        "prefill" => prefill_per_s: f64 = 15_928.0, TOKEN_RATE, "required";
         /// Base duration of a decode step, regardless of the batch size.
         "step" => step_ns: f64 = 15.5e6, POSITIVE_TIME, "required";
         /// Extra duration of a decode step per 1,000 tokens that the batch holds in the KV cache.
@@ -39,7 +47,7 @@ settings! {
         "size" => size: u64 = 1_000_000, whole(1..).of("tokens"), "required";
         /// Rate at which cached tokens are loaded into the GPU: the bandwidth divided by the bytes
         /// per token.
-        "load" => load_per_s: f64 = 200_000.0, Rate("tokens", "tokens/time", "1/s to 1e9/s", at_least(1.0).to(1e9)), "required";
+        "load" => load_per_s: f64 = 200_000.0, TOKEN_RATE, "required";
     }
 
     /// Prompt and output lengths.
@@ -117,7 +125,10 @@ impl WorkloadConfig {
                 history: self.history_tokens(),
                 unique: tokens.prompt.into(),
             },
-            None => InputSize { shared: 1.0, ..InputSize::default() },
+            None => InputSize {
+                shared: 1.0,
+                ..InputSize::default()
+            },
         }
     }
 
@@ -183,7 +194,9 @@ impl Scenario {
         group: &ServerGroup,
         tokens: &TokensConfig,
         TokenCounts { prompt, output, .. }: TokenCounts,
-        InputSize { shared, history, .. }: InputSize,
+        InputSize {
+            shared, history, ..
+        }: InputSize,
     ) -> f64 {
         let [unique, output] = [prompt, output].map(f64::from);
         let unshared = unique + history + self.missing_share() * shared;
@@ -205,7 +218,8 @@ impl Scenario {
         let decode_ns = output * step_ns / in_service;
         // With separate prefill and decode servers, the slower stage is the bottleneck.
         let prefill_fraction = f64::from(self.prefill_servers) / f64::from(self.configured_count());
-        let disaggregated_ns = (prefill_ns / prefill_fraction).max(decode_ns / (1.0 - prefill_fraction));
+        let disaggregated_ns =
+            (prefill_ns / prefill_fraction).max(decode_ns / (1.0 - prefill_fraction));
         if prefill_fraction > 0.0 {
             disaggregated_ns
         } else {
@@ -221,11 +235,17 @@ impl Scenario {
 
     fn check_prefill_servers(&self, checker: &mut Checker) {
         let (key, attempts) = ("prefill_servers", &self.workload.attempts);
-        let message = "is for servers of a language model; help: leave it out";
+        let message = ErrorMessage::new("is for servers of a language model").help("leave it out");
         checker.check(self.workload.tokens.is_some(), key, &[], message);
         let max_prefill_servers = self.configured_count().saturating_sub(1);
-        let message = format_args!("leaves no server to write answers; allowed: 0 to {max_prefill_servers}");
-        checker.check(self.prefill_servers <= max_prefill_servers, key, &["servers"], message);
+        let message = ErrorMessage::new("leaves no server to write answers")
+            .allowed(format!("0 to {max_prefill_servers}"));
+        checker.check(
+            self.prefill_servers <= max_prefill_servers,
+            key,
+            &["servers"],
+            message,
+        );
         for (other, is_used) in [
             ("sticky", self.sticky.is_some()),
             ("zones", self.zones != ZoneRule::All),
@@ -241,10 +261,11 @@ impl Scenario {
                 self.health.on_no_server == OnNoServer::LeastBad,
             ),
         ] {
-            let message = format_args!(
-                "needs a router that selects both servers of each request, and does not go with `{other}`; \
-                 help: take a policy such as `dynamo`, or leave that out"
-            );
+            let message = ErrorMessage::new(format!(
+                "needs a router that selects both servers of each request, and does not go with \
+                 `{other}`"
+            ))
+            .help("take a policy such as `dynamo`, or leave that out");
             checker.check(!is_used, key, &[], message);
         }
     }
@@ -256,23 +277,27 @@ impl Scenario {
         let has_tokens = self
             .all_groups()
             .any(|group| group.conduct.tokens.is_some());
-        let message = "say how long prompts and answers are, and no server counts tokens; \
-                       help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]";
+        let message =
+            ErrorMessage::new("say how long prompts and answers are, and no server counts tokens")
+                .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]");
         let is_valid = has_tokens || self.workload.tokens.is_none();
         checker.check(is_valid, "workload.tokens", &["servers"], message);
-        let message = "servers count tokens: how long are prompts and answers? \
-                       help: add tokens = { prompt = 500, output = 200 } to [workload]";
+        let message = ErrorMessage::new(
+            "servers count tokens: how long are prompts and answers? help: add tokens = { \
+             prompt = 500, output = 200 } to [workload]",
+        );
         let is_valid = !has_tokens || self.workload.tokens.is_some();
         checker.check(is_valid, "workload", &["servers"], message);
         let all_have_tokens = self
             .all_groups()
             .all(|group| group.conduct.tokens.is_some());
-        let message = "some groups count tokens, and others do not; \
-                       help: add tokens = { prefill = \"16000/s\", step = \"15ms\" } to each";
+        let message = ErrorMessage::new("some groups count tokens, and others do not")
+            .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to each");
         checker.check(all_have_tokens || !has_tokens, "servers", &[], message);
         let TokenCounts { prompt, output, .. } = self.workload.tokens.unwrap_or_default();
         let shared = self.workload.keys.as_ref().map_or(0, KeysConfig::size);
-        let max_tokens = shared + self.workload.history_tokens() as u64 + u64::from(prompt) + u64::from(output);
+        let max_tokens =
+            shared + self.workload.history_tokens() as u64 + u64::from(prompt) + u64::from(output);
         let kind_counts = self.requests.iter().filter_map(|kind| kind.tokens);
         let max_tokens = kind_counts
             .map(|counts| u64::from(counts.prompt + counts.output))
@@ -281,14 +306,15 @@ impl Scenario {
             let Some(tokens) = group.conduct.tokens else {
                 continue;
             };
-            let message = "is no time for a step; allowed: 1us to 10s";
+            let message = ErrorMessage::new("is no time for a step").allowed("1us to 10s");
             let (step, context) = (1e3..=1e10, 0.0..=1e10);
             let key = format!("servers.{index}.tokens");
             let is_valid = step.contains(&tokens.step_ns) && context.contains(&tokens.context_ns);
             checker.check(is_valid, &key, &[], message);
-            let message = format_args!(
-                "one prompt with its answer does not fit into the memory of a server; allowed: a memory of at least {max_tokens} tokens"
-            );
+            let message = ErrorMessage::new(
+                "one prompt with its answer does not fit into the memory of a server",
+            )
+            .allowed(format!("a memory of at least {max_tokens} tokens"));
             let memory = group.conduct.memory.as_ref();
             let is_valid = memory.is_none_or(|memory| memory.size >= max_tokens);
             checker.check(
@@ -297,12 +323,21 @@ impl Scenario {
                 &["workload"],
                 message,
             );
-            let message = "has no effect where servers count tokens: they read again what they miss; \
-                           help: leave it out";
+            let message = ErrorMessage::new(
+                "has no effect where servers count tokens: they read again what they miss",
+            )
+            .help("leave it out");
             let is_valid = memory.is_none_or(|memory| memory.miss.is_none());
-            checker.check(is_valid, &format!("servers.{index}.memory.miss"), &[], message);
-            let message = "is missing: how many tokens fit into the GPU's memory? \
-                           vLLM prints it at its start: \"GPU KV cache size\"";
+            checker.check(
+                is_valid,
+                &format!("servers.{index}.memory.miss"),
+                &[],
+                message,
+            );
+            let message = ErrorMessage::new(
+                "is missing: how many tokens fit into the GPU's memory? vLLM prints it at its \
+                 start: \"GPU KV cache size\"",
+            );
             let key = format!("servers.{index}.memory");
             checker.check(group.conduct.memory.is_some(), &key, &[], message);
             let Conduct { memory, tokens, .. } = group.conduct.clone();
@@ -311,8 +346,10 @@ impl Scenario {
                 tokens,
                 ..Conduct::default()
             };
-            let message = "servers that count tokens have no other rules of service; \
-                           help: leave out discipline, shed, antagonist, cold_start, pauses, slowdown and crash";
+            let message = ErrorMessage::new(
+                "servers that count tokens have no other rules of service",
+            )
+            .help("leave out discipline, shed, antagonist, cold_start, pauses, slowdown and crash");
             checker.check(
                 group.conduct == supported,
                 &format!("servers.{index}.tokens"),

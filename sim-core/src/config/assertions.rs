@@ -89,7 +89,9 @@ fn split_metric_name<'n>(
     }
     let other_prefixes: Vec<String> = reader.calls.keys().chain(&reader.kinds).cloned().collect();
     let names = policies.iter().map(|policy| -> &str { policy.name() });
-    let names: Vec<&str> = names.chain(other_prefixes.iter().map(String::as_str)).collect();
+    let names: Vec<&str> = names
+        .chain(other_prefixes.iter().map(String::as_str))
+        .collect();
     if names.contains(&prefix) {
         return Some((Some(prefix), metric));
     }
@@ -235,7 +237,7 @@ impl Kind<Vec<Expectation>> for Bounds<'_> {
                 bound.is_finite(),
                 &key,
                 &[],
-                "is out of range; allowed: a finite bound",
+                ErrorMessage::new("is out of range").allowed("a finite bound"),
             );
         }
     }

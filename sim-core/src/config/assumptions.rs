@@ -38,14 +38,22 @@ pub fn settle(root: &mut Node) {
             return true;
         };
         root.at(key).is_some_and(|actual| {
-            actual.place.text == toml_tree::Text::File && actual.value.to_string() == value.value.to_string()
+            actual.place.text == toml_tree::Text::File
+                && actual.value.to_string() == value.value.to_string()
         })
     };
     let Some(Value::List(rows)) = root.get("guessed").map(|rows| &rows.value) else {
         return;
     };
-    let remaining = rows.iter().filter(|row| is_still_assumed(row)).cloned().collect();
-    root.entry_mut("guessed").expect("the key was found above").node.value = Value::List(remaining);
+    let remaining = rows
+        .iter()
+        .filter(|row| is_still_assumed(row))
+        .cloned()
+        .collect();
+    root.entry_mut("guessed")
+        .expect("the key was found above")
+        .node
+        .value = Value::List(remaining);
 }
 
 impl Scenario {
@@ -84,7 +92,8 @@ mod tests {
             let owned = overrides
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()));
-            let scenario = Scenario::parse(text, &owned.collect::<Vec<_>>(), &|_| Err(String::new()));
+            let scenario =
+                Scenario::parse(text, &owned.collect::<Vec<_>>(), &|_| Err(String::new()));
             let scenario = scenario.expect("valid");
             scenario
                 .guesses_of_load()
@@ -103,7 +112,10 @@ mod tests {
             [service, rate]
         );
         // An override confirms the value even if it equals the assumed one.
-        assert_eq!(remaining(&text, &[(capacity, "16"), (rate, "900/s")]), [service]);
+        assert_eq!(
+            remaining(&text, &[(capacity, "16"), (rate, "900/s")]),
+            [service]
+        );
         assert_eq!(
             remaining(
                 &text,

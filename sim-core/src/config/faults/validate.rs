@@ -2,17 +2,17 @@
 
 use std::ops::Range;
 
-use super::faults::overlap;
-use super::fleet::SERVERS_MAX;
-use super::{Arrivals, Fault, FaultKind, Scenario, Side, Slowdown};
+use super::overlap;
 use crate::base::time::seconds;
+use crate::config::topology::SERVERS_MAX;
+use crate::config::{Arrivals, Fault, FaultKind, Scenario, Side, Slowdown};
 use crate::document::prelude::*;
 
 /// Maximum number of crashes from one `flap` fault, and of random faults in a run.
 const MAX_REPEATS: u64 = 100_000;
 
 /// Validates all scheduled and random faults.
-pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
+pub(in crate::config) fn check(scenario: &Scenario, checker: &mut Checker) {
     let Scenario {
         faults,
         servers,
@@ -44,7 +44,12 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
                     && let Some(name) = &group.name
                 {
                     let is_new = !names.contains(&name);
-                    checker.check(is_new, "name", &[], "is the name of another group");
+                    checker.check(
+                        is_new,
+                        "name",
+                        &[],
+                        ErrorMessage::new("is the name of another group"),
+                    );
                     names.push(name);
                 }
                 check_targets_exist(scenario, &all_target_ids, index, checker);
@@ -58,10 +63,10 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
 
 /// Checks the start time and the duration.
 fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
-    let message = format_args!(
-        "the run's arrivals are over by then; allowed: below the duration, {}",
+    let message = ErrorMessage::new("the run's arrivals are over by then").allowed(format!(
+        "below the duration, {}",
         format_duration(scenario.duration_ns)
-    );
+    ));
     checker.check(
         fault.at_ns < scenario.duration_ns,
         "at",
@@ -71,10 +76,8 @@ fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
     let Some(instead) = fault.kind.undone_by() else {
         return;
     };
-    let message = format_args!(
-        "{} has no end; help: leave it out; {instead}",
-        fault.kind.name()
-    );
+    let message = ErrorMessage::new(format!("{} has no end", fault.kind.name()))
+        .help(format!("leave it out; {instead}"));
     checker.check(fault.for_ns.is_none(), "for", &[], message);
 }
 
@@ -84,17 +87,23 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
         FaultKind::Flap { period_ns, up, .. } => {
             let quantum_ns = scenario.engine.quantum_ns;
             let shorter_ns = *period_ns as f64 * up.min(1.0 - up);
-            let message = format_args!(
-                "is too short: servers crash and recover on control quanta; \
-                 allowed: up and down for at least {} each",
-                format_duration(quantum_ns)
-            );
+            let message =
+                ErrorMessage::new("is too short: servers crash and recover on control quanta")
+                    .allowed(format!(
+                        "up and down for at least {} each",
+                        format_duration(quantum_ns)
+                    ));
             let is_long_enough = shorter_ns >= quantum_ns as f64;
-            checker.check(is_long_enough, "period", &["up", "engine", "network"], message);
+            checker.check(
+                is_long_enough,
+                "period",
+                &["up", "engine", "network"],
+                message,
+            );
             let repeats =
                 scenario.duration_ns.saturating_add(scenario.drain_ns) / (*period_ns).max(1);
-            let message =
-                format_args!("makes {repeats} crashes in the run; allowed: at most {MAX_REPEATS}");
+            let message = ErrorMessage::new(format!("makes {repeats} crashes in the run"))
+                .allowed(format!("at most {MAX_REPEATS}"));
             checker.check(
                 repeats <= MAX_REPEATS,
                 "period",
@@ -106,20 +115,23 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             slowdown: Slowdown::Fixed(_),
             ..
         } => {
-            let message = "has no effect where servers count tokens; help: write factor = 3, say";
+            let message = ErrorMessage::new("has no effect where servers count tokens")
+                .help("write factor = 3, say");
             let counts_tokens = scenario
                 .all_groups()
                 .any(|group| group.conduct.tokens.is_some());
             checker.check(!counts_tokens, "service", &["servers"], message);
         }
         FaultKind::Lie { load, latency, .. } => {
-            let message = "says the truth; help: write a factor other than 1: load = 0.1, say";
+            let message = ErrorMessage::new("says the truth")
+                .help("write a factor other than 1: load = 0.1, say");
             let is_false = |factor: &f64| (factor - 1.0).abs() > 0.0;
             let lies = is_false(load) || is_false(latency);
             checker.check(lies, "", &["load", "latency"], message);
         }
         FaultKind::Reconnect { clients, .. } => {
-            let message = "the trace has all requests; help: write clients = 0, or other arrivals";
+            let message = ErrorMessage::new("the trace has all requests")
+                .help("write clients = 0, or other arrivals");
             let is_trace = matches!(scenario.workload.arrivals, Arrivals::Trace(_));
             checker.check(
                 *clients == 0 || !is_trace,
@@ -129,8 +141,8 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             );
         }
         FaultKind::Partition { a, b, .. } => {
-            let message = "cuts nothing: servers send nothing to servers; \
-                           help: name nodes on one side at least";
+            let message = ErrorMessage::new("cuts nothing: servers send nothing to servers")
+                .help("name nodes on one side at least");
             checker.check(a.nodes.is_some() || b.nodes.is_some(), "", &[], message);
             let splits = |from: &Side, to: &Side| from.nodes.is_some() && to.servers.is_some();
             if splits(a, b) || splits(b, a) {
@@ -144,35 +156,49 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
 /// Checks that requests have a timeout, because nothing else ends a request that is lost in a
 /// partition.
 fn check_has_timeout(scenario: &Scenario, key: &str, checker: &mut Checker) {
-    let message = "keeps nodes from servers, and a request sent across would wait for ever; \
-                   help: write workload.timeout = \"1s\", say";
+    let message = ErrorMessage::new(
+        "keeps nodes from servers, and a request sent across would wait for ever",
+    )
+    .help("write workload.timeout = \"1s\", say");
     let has_timeout = scenario.workload.attempts.deadline_ns().is_some();
     checker.check(has_timeout, key, &["workload.timeout"], message);
 }
 
 /// Checks that the targeted servers exist when the fault starts.
-fn check_targets_exist(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], index: usize, checker: &mut Checker) {
+fn check_targets_exist(
+    scenario: &Scenario,
+    all_target_ids: &[Vec<Range<u32>>],
+    index: usize,
+    checker: &mut Checker,
+) {
     let (fault, target_ids) = (&scenario.faults[index], &all_target_ids[index]);
     if !fault.kind.hits_servers() || target_ids.is_empty() {
         return;
     }
     let mut first = scenario.configured_count();
     for (other_index, other) in scenario.faults.iter().enumerate() {
-        let key_and_time = || (format!("faults.{other_index}"), format_duration(other.at_ns));
+        let key_and_time = || {
+            (
+                format!("faults.{other_index}"),
+                format_duration(other.at_ns),
+            )
+        };
         match &other.kind {
             FaultKind::Add { group } => {
-                let (added, (name, at)) = (first..first.saturating_add(group.count), key_and_time());
+                let (added, (name, at)) =
+                    (first..first.saturating_add(group.count), key_and_time());
                 first = added.end;
-                let message =
-                    format!("some of these come only with {name}; allowed: {added:?} from {at} on");
+                let message = ErrorMessage::new(format!("some of these come only with {name}"))
+                    .allowed(format!("{added:?} from {at} on"));
                 let is_early = fault.at_ns < other.at_ns && overlap(target_ids, &[added]);
                 checker.check(!is_early, "servers", &[&format!("{name}.at")], message);
             }
             FaultKind::Remove { .. } => {
                 let (name, at) = key_and_time();
-                let message = format!("some of these are removed by {name}; allowed: before {at}");
-                let is_late =
-                    (fault.at_ns, index) > (other.at_ns, other_index) && overlap(target_ids, &all_target_ids[other_index]);
+                let message = ErrorMessage::new(format!("some of these are removed by {name}"))
+                    .allowed(format!("before {at}"));
+                let is_late = (fault.at_ns, index) > (other.at_ns, other_index)
+                    && overlap(target_ids, &all_target_ids[other_index]);
                 checker.check(!is_late, "servers", &[&name], message);
             }
             _ => {}
@@ -181,21 +207,34 @@ fn check_targets_exist(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], 
 }
 
 /// Checks that the fault does not drain, remove or restart servers that an autoscaler manages.
-fn check_not_autoscaled(scenario: &Scenario, fault: &Fault, target_ids: &[Range<u32>], checker: &mut Checker) {
+fn check_not_autoscaled(
+    scenario: &Scenario,
+    fault: &Fault,
+    target_ids: &[Range<u32>],
+    checker: &mut Checker,
+) {
     let mut scaled = scenario
         .groups_by_id()
         .filter(|(_, group)| group.autoscale.is_some());
-    let is_autoscaled = fault.kind.sets_stage() && scaled.any(|(ids, _)| overlap(target_ids, &[ids]));
-    let message = "some of these are added and removed by an autoscaler; \
-                   help: name servers of another group, or take `autoscale` out of theirs";
+    let is_autoscaled =
+        fault.kind.sets_stage() && scaled.any(|(ids, _)| overlap(target_ids, &[ids]));
+    let message = ErrorMessage::new("some of these are added and removed by an autoscaler")
+        .help("name servers of another group, or take `autoscale` out of theirs");
     checker.check(!is_autoscaled, "servers", &["servers.N.autoscale"], message);
 }
 
 /// Checks that no earlier fault changes the same aspect of a target at the same time.
-fn check_conflicts(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], index: usize, checker: &mut Checker) {
+fn check_conflicts(
+    scenario: &Scenario,
+    all_target_ids: &[Vec<Range<u32>>],
+    index: usize,
+    checker: &mut Checker,
+) {
     let fault = &scenario.faults[index];
     let mut earlier = scenario.faults.iter().zip(all_target_ids).take(index);
-    let collides = |(other, target_ids): (&Fault, &Vec<_>)| fault.collides(&all_target_ids[index], other, target_ids);
+    let collides = |(other, target_ids): (&Fault, &Vec<_>)| {
+        fault.collides(&all_target_ids[index], other, target_ids)
+    };
     let Some(other) = earlier.position(collides) else {
         return;
     };
@@ -205,10 +244,8 @@ fn check_conflicts(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], inde
         _ => "changed in the same way",
     };
     let other = format!("faults.{other}");
-    let message = format_args!(
-        "some of these are {state} already, by {other}; \
-         help: let the earlier fault end first, or name others"
-    );
+    let message = ErrorMessage::new(format!("some of these are {state} already, by {other}"))
+        .help("let the earlier fault end first, or name others");
     let key = if fault.kind.hits_servers() {
         "servers"
     } else {
@@ -221,18 +258,19 @@ fn check_conflicts(scenario: &Scenario, all_target_ids: &[Vec<Range<u32>>], inde
 fn check_chaos(scenario: &Scenario, checker: &mut Checker) {
     let Some(chaos) = &scenario.chaos else { return };
     let faults = chaos.rate * seconds(scenario.duration_ns);
-    let message =
-        format_args!("makes {faults:.0} faults in the run; allowed: at most {MAX_REPEATS}");
+    let message = ErrorMessage::new(format!("makes {faults:.0} faults in the run"))
+        .allowed(format!("at most {MAX_REPEATS}"));
     checker.check(
         faults <= MAX_REPEATS as f64,
         "chaos.rate",
         &["duration"],
         message,
     );
-    let message = "a campaign needs a kind of fault; help: write kinds = [\"crash\"], say";
+    let message = ErrorMessage::new("a campaign needs a kind of fault")
+        .help("write kinds = [\"crash\"], say");
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
-    let message = "drain servers that an autoscaler adds and removes; \
-                   help: take drain out, or `autoscale` out of the servers";
+    let message = ErrorMessage::new("drain servers that an autoscaler adds and removes")
+        .help("take drain out, or `autoscale` out of the servers");
     let is_valid = !(scenario.is_scaled() && chaos.kinds.iter().any(FaultKind::sets_stage));
     checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);
     if chaos

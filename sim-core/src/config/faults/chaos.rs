@@ -4,11 +4,11 @@
 //! distributed time. A fault that conflicts with an earlier one is dropped only after all of its
 //! random numbers are drawn, so that later faults are unaffected.
 
-use super::faults::{Fault, FaultKind, Inconsistency, Side, Slowdown};
-use super::{Scenario, Targets};
+use super::{Fault, FaultKind, Inconsistency, Side, Slowdown};
 use crate::base::rng::{Purpose, below, stream};
 use crate::base::time::{Nanos, SECOND};
 use crate::base::ziggurat::Exponential;
+use crate::config::{Scenario, Targets};
 use crate::document::prelude::*;
 
 settings! {
@@ -16,7 +16,13 @@ settings! {
     pub struct ChaosConfig {
         /// Mean rate of random faults (a Poisson process). Each fault affects one server or load
         /// balancer.
-        "rate" => rate: f64 = 0.5, Rate("faults", "faults/time", "above 0", above(0.0)), "required";
+        "rate" => rate: f64 = 0.5, Rate {
+            counts: "faults",
+            unit: "faults/time",
+            range_text: "above 0",
+            range: above(0.0),
+            accepts_percent: false,
+        }, "required";
         /// Kinds of fault to draw from, all equally likely.
         "kinds" => kinds: Vec<FaultKind> = ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
             Within("kinds of fault, without add, remove, restart, node_join and others that do not last", Several(FAULT_KIND)), "required";
@@ -29,7 +35,12 @@ settings! {
 
 /// The name of a fault kind that accepts a duration. [`with_single_target`] supplies its
 /// parameters.
-const FAULT_KIND: Special<FaultKind> = Special("", "", read_kind, |kind| Written::text(kind.word()));
+const FAULT_KIND: Special<FaultKind> = Special {
+    unit: "",
+    range_text: "",
+    read: read_kind,
+    write: |kind| Written::text(kind.word()),
+};
 
 fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKind> {
     let kinds = FaultKind::WORDS
@@ -84,7 +95,9 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
         };
         let target_ids = fault.hit(scenario, faults.len());
         let mut earlier = faults.iter().zip(&all_target_ids);
-        if !earlier.any(|(other, other_target_ids)| fault.collides(&target_ids, other, other_target_ids)) {
+        if !earlier
+            .any(|(other, other_target_ids)| fault.collides(&target_ids, other, other_target_ids))
+        {
             faults.push(fault);
             all_target_ids.push(target_ids);
         }
@@ -93,7 +106,12 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
 
 /// Builds a fault of the given kind for one target. Returns `None` if the duration is too short or
 /// the fleet too small for that kind.
-fn with_single_target(scenario: &Scenario, kind: &FaultKind, target: u32, for_ns: Nanos) -> Option<FaultKind> {
+fn with_single_target(
+    scenario: &Scenario,
+    kind: &FaultKind,
+    target: u32,
+    for_ns: Nanos,
+) -> Option<FaultKind> {
     let servers = Targets::Ids(target..target + 1);
     let nodes = servers.clone();
     let heartbeat = &scenario.heartbeat;

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
-use super::Scenario;
-use super::zones::ranges;
 use crate::base::rng::{Purpose, below, stream};
+use crate::config::Scenario;
+use crate::config::zones::ranges;
 use crate::document::prelude::*;
 
 /// The servers or load balancers that a fault affects.
@@ -27,7 +27,12 @@ impl Targets {
     ///
     /// `fault_index` picks the random stream for a percentage. `total` is the initial number of
     /// servers or load balancers.
-    pub(super) fn ids(&self, scenario: &Scenario, fault_index: usize, total: u32) -> Vec<Range<u32>> {
+    pub(in crate::config) fn ids(
+        &self,
+        scenario: &Scenario,
+        fault_index: usize,
+        total: u32,
+    ) -> Vec<Range<u32>> {
         match self {
             Self::Ids(ids) => vec![ids.clone()],
             Self::Group(name) if let named @ [_, ..] = &group(scenario, name)[..] => named.to_vec(),
@@ -141,17 +146,16 @@ impl Kind<Targets> for Selector {
         };
         match targets {
             Targets::Ids(ids) => {
-                let message = "the range is empty; help: the end is excluded: 3..4 is 3 alone";
+                let message = ErrorMessage::new("the range is empty")
+                    .help("the end is excluded: 3..4 is 3 alone");
                 checker.check(ids.start < ids.end, "", &[], message);
-                let message = format!(
-                    "there are no such {}; allowed: ids within 0..{total}",
-                    self.noun()
-                );
+                let message = ErrorMessage::new(format!("there are no such {}", self.noun()))
+                    .allowed(format!("ids within 0..{total}"));
                 checker.check(u64::from(ids.end) <= total, "", counts, message);
             }
             Targets::Percent(percent) => {
                 let is_share = *percent > 0.0 && *percent <= 100.0;
-                let message = "is out of range; allowed: above 0 %, to 100 %";
+                let message = ErrorMessage::new("is out of range").allowed("above 0 %, to 100 %");
                 checker.check(is_share, "", &[], message);
             }
             Targets::Group(name) => self.check_name(name, checker),
@@ -178,30 +182,34 @@ impl Kind<Targets> for Selector {
 }
 
 impl Selector {
-/// Checks that `name` is a group or zone that contains this kind of target.
-fn check_name(self, name: &str, checker: &mut Checker) {
-let (known, noun, allowed_without_names, fallback_help) = match self {
-    Self::Servers => (
-        &checker.names_of_servers,
-        "group",
-        "no [[servers]] group has a name",
-        format!("give a group name = \"{name}\", or write ids"),
-    ),
-    Self::Nodes => (
-        &checker.names_of_nodes,
-        "zone",
-        "ids, \"0..2\", or a share, \"10%\"",
-        "give nodes.count by zone".to_owned(),
-    ),
-};
-let known: Vec<&str> = known.iter().map(String::as_str).collect();
-let allowed = if known.is_empty() { allowed_without_names.to_owned() } else { known.join(", ") };
-let message = ErrorMessage::new(format!("there is no {noun} of this name"))
-    .allowed(allowed)
-    .help(did_you_mean(name, &known).unwrap_or(fallback_help));
-let is_known = known.contains(&name);
-checker.check(is_known, "", &["servers", "nodes.count"], message);
-}
+    /// Checks that `name` is a group or zone that contains this kind of target.
+    fn check_name(self, name: &str, checker: &mut Checker) {
+        let (known, noun, allowed_without_names, fallback_help) = match self {
+            Self::Servers => (
+                &checker.names_of_servers,
+                "group",
+                "no [[servers]] group has a name",
+                format!("give a group name = \"{name}\", or write ids"),
+            ),
+            Self::Nodes => (
+                &checker.names_of_nodes,
+                "zone",
+                "ids, \"0..2\", or a share, \"10%\"",
+                "give nodes.count by zone".to_owned(),
+            ),
+        };
+        let known: Vec<&str> = known.iter().map(String::as_str).collect();
+        let allowed = if known.is_empty() {
+            allowed_without_names.to_owned()
+        } else {
+            known.join(", ")
+        };
+        let message = ErrorMessage::new(format!("there is no {noun} of this name"))
+            .allowed(allowed)
+            .help(did_you_mean(name, &known).unwrap_or(fallback_help));
+        let is_known = known.contains(&name);
+        checker.check(is_known, "", &["servers", "nodes.count"], message);
+    }
 }
 
 /// Parses a percentage, a name or an ID range. `named` wraps a name in the right variant.

@@ -1,12 +1,24 @@
 //! The `[[faults]]` tables: scheduled failures of servers, load balancers and links.
+//!
+//! This module declares the faults. [`fault_schedule`](super::fault_schedule) turns them into the
+//! changes that the engine applies.
+
+mod chaos;
+mod describe;
+mod selector;
+pub(super) mod validate;
+mod variants;
+
+pub use chaos::{ChaosConfig, all_faults};
+pub use selector::Targets;
 
 use std::ops::Range;
 
-use super::fleet::SERVERS_MAX;
-use super::targets::{NODES, SERVERS};
-use super::zones::{Parts, Total};
-use super::{ByZone, Scenario, ServerGroup, Targets};
+use self::selector::{NODES, SERVERS};
 use crate::base::time::{MILLISECOND, Nanos, SECOND};
+use crate::config::topology::SERVERS_MAX;
+use crate::config::zones::{Parts, Total};
+use crate::config::{ByZone, Scenario, ServerGroup};
 use crate::document::prelude::*;
 
 settings! {
@@ -162,7 +174,7 @@ settings! {
             /// The first side.
             "a" => a: Side = Side::default(), Table, "required";
             /// The second side.
-            "b" => b: Side = Side::default(), Reworded(&[("one side", "the other side")], Table), "required";
+            "b" => b: Side = Side::default(), Table, "required";
             /// Whether only messages from `a` to `b` are dropped.
             "one_way" => one_way: bool = false, Flag;
         };
@@ -170,9 +182,9 @@ settings! {
 
     /// One side of a partition: load balancers, servers or both.
     pub struct Side {
-        /// Load balancers on one side.
+        /// Load balancers on this side of the partition.
         "nodes" => nodes: Option<Targets> = None, optional(NODES);
-        /// Servers on one side.
+        /// Servers on this side of the partition.
         "servers" => servers: Option<Targets> = None, optional(SERVERS);
         => Self::check;
     }
@@ -224,7 +236,7 @@ impl Side {
             has_members,
             "",
             &[],
-            "is empty; allowed: nodes, servers, or both",
+            ErrorMessage::new("is empty").allowed("nodes, servers, or both"),
         );
     }
 }
@@ -379,12 +391,14 @@ impl FaultKind {
 
     /// Returns whether the fault targets load balancers.
     pub fn hits_nodes(&self) -> bool {
-        self.changes().is_some_and(|(aspect, _)| aspect == Aspect::Node)
+        self.changes()
+            .is_some_and(|(aspect, _)| aspect == Aspect::Node)
     }
 
     /// Returns whether the fault targets existing servers.
     pub(super) fn hits_servers(&self) -> bool {
-        self.changes().is_some_and(|(aspect, _)| aspect != Aspect::Node)
+        self.changes()
+            .is_some_and(|(aspect, _)| aspect != Aspect::Node)
     }
 
     /// Returns whether the fault changes how servers serve or which servers exist.
@@ -396,13 +410,20 @@ impl FaultKind {
     pub fn is_of_heartbeats(&self) -> bool {
         matches!(
             self.changes(),
-            Some((Aspect::HeartbeatLoss | Aspect::HeartbeatDelay | Aspect::ReportedLoad | Aspect::ReportValidity, _))
+            Some((
+                Aspect::HeartbeatLoss
+                    | Aspect::HeartbeatDelay
+                    | Aspect::ReportedLoad
+                    | Aspect::ReportValidity,
+                _
+            ))
         )
     }
 
     /// Returns whether the fault drains, removes or restarts servers.
     pub(super) fn sets_stage(&self) -> bool {
-        self.changes().is_some_and(|(aspect, _)| aspect == Aspect::Lifecycle)
+        self.changes()
+            .is_some_and(|(aspect, _)| aspect == Aspect::Lifecycle)
     }
 
     /// Returns what the fault changes and on which targets.
@@ -482,7 +503,8 @@ impl Fault {
 }
 
 /// Returns whether two lists of ranges have an ID in common.
-pub(super) fn overlap(ranges: &[Range<u32>], others: &[Range<u32>]) -> bool {
-    ranges.iter()
+fn overlap(ranges: &[Range<u32>], others: &[Range<u32>]) -> bool {
+    ranges
+        .iter()
         .any(|a| others.iter().any(|b| a.start < b.end && b.start < a.end))
 }

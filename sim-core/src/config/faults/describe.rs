@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::fault_schedule::{Members, OTHER_SIDE};
-use super::{Fault, FaultKind, Scenario, Side};
 use crate::base::text::counted;
 use crate::base::time::{Nanos, show};
+use crate::config::fault_schedule::{Members, OTHER_SIDE};
+use crate::config::{Fault, FaultKind, Scenario, Side};
 use crate::document::prelude::*;
 
 /// Maximum number of ID ranges listed in a description.
@@ -91,13 +91,13 @@ impl Fault {
         let details = [vec![ids], self.parameters(), notice.into_iter().collect()].concat();
         let details = details.join("; ");
         format!("at {at}: {count} {action}{lasts} ({details})")
-        }
+    }
 
-        /// Returns the label and the IDs of the fault's targets. The label is `"nodes"`,
-        /// `"servers"`, or `"fleet"` for added servers.
-        ///
-        /// For a partition these are the load balancers on side `a`, or its servers if it has none.
-        pub fn whom(&self, scenario: &Scenario, index: usize) -> (&'static str, Vec<Range<u32>>) {
+    /// Returns the label and the IDs of the fault's targets. The label is `"nodes"`,
+    /// `"servers"`, or `"fleet"` for added servers.
+    ///
+    /// For a partition these are the load balancers on side `a`, or its servers if it has none.
+    pub fn whom(&self, scenario: &Scenario, index: usize) -> (&'static str, Vec<Range<u32>>) {
         let (machine, ids) = self.affected(scenario, index);
         let label = match (&self.kind, machine) {
             (FaultKind::Add { .. }, _) => "fleet",
@@ -105,28 +105,32 @@ impl Fault {
             (_, Machine::Server) => "servers",
         };
         (label, ids)
-        }
+    }
 
-        /// Returns whether the fault affects all initial servers or all load balancers.
-        pub fn hits_all(&self, scenario: &Scenario, index: usize) -> bool {
+    /// Returns whether the fault affects all initial servers or all load balancers.
+    pub fn hits_all(&self, scenario: &Scenario, index: usize) -> bool {
         let (machine, ids) = self.affected(scenario, index);
         let total = match machine {
             Machine::Node => scenario.nodes.count,
             Machine::Server => scenario.configured_count(),
         };
         id_count(&ids) == total as usize
-        }
+    }
 
-        fn affected(&self, scenario: &Scenario, index: usize) -> (Machine, Vec<Range<u32>>) {
+    fn affected(&self, scenario: &Scenario, index: usize) -> (Machine, Vec<Range<u32>>) {
         match &self.kind {
             FaultKind::Partition { a, .. } => {
                 let Members { nodes, servers } = Members::new(a, scenario, index);
-                if nodes.is_empty() { (Machine::Server, servers) } else { (Machine::Node, nodes) }
+                if nodes.is_empty() {
+                    (Machine::Server, servers)
+                } else {
+                    (Machine::Node, nodes)
+                }
             }
             kind if kind.hits_nodes() => (Machine::Node, self.hit(scenario, index)),
             _ => (Machine::Server, self.hit(scenario, index)),
         }
-        }
+    }
 
     /// Formats the fault's parameters other than time and targets, such as `factor = 10`. Switches
     /// that are off are omitted.
@@ -150,29 +154,29 @@ impl Fault {
 }
 
 impl FaultKind {
-/// Returns what the targets do, as a verb phrase for a plural subject.
-const fn action(&self) -> &'static str {
-match self {
-    Self::Crash { .. } | Self::NodeCrash { .. } => "crash",
-    Self::Slow { .. } => "slow down",
-    Self::FailFast { .. } => "answer with errors at once",
-    Self::BadRequests { .. } => "refuse bad requests",
-    Self::Flap { .. } => "flap",
-    Self::Capacity { .. } => "get another number of slots",
-    Self::Add { .. } => "are added",
-    Self::Drain { .. } => "drain",
-    Self::Remove { .. } => "are removed",
-    Self::Restart { .. } => "restart one after the other",
-    Self::HeartbeatLoss { .. } => "lose heartbeats",
-    Self::HeartbeatDelay { .. } => "send heartbeats that arrive late",
-    Self::Lie { .. } => "report a false load and latency",
-    Self::Inconsistent { .. } => "report impossible values",
-    Self::NodeLeave { .. } => "leave",
-    Self::NodeJoin { .. } => "join",
-    // `Fault::describe` has separate sentences for these.
-    Self::Reconnect { .. } | Self::Partition { .. } => "",
-}
-}
+    /// Returns what the targets do, as a verb phrase for a plural subject.
+    const fn action(&self) -> &'static str {
+        match self {
+            Self::Crash { .. } | Self::NodeCrash { .. } => "crash",
+            Self::Slow { .. } => "slow down",
+            Self::FailFast { .. } => "answer with errors at once",
+            Self::BadRequests { .. } => "refuse bad requests",
+            Self::Flap { .. } => "flap",
+            Self::Capacity { .. } => "get another number of slots",
+            Self::Add { .. } => "are added",
+            Self::Drain { .. } => "drain",
+            Self::Remove { .. } => "are removed",
+            Self::Restart { .. } => "restart one after the other",
+            Self::HeartbeatLoss { .. } => "lose heartbeats",
+            Self::HeartbeatDelay { .. } => "send heartbeats that arrive late",
+            Self::Lie { .. } => "report a false load and latency",
+            Self::Inconsistent { .. } => "report impossible values",
+            Self::NodeLeave { .. } => "leave",
+            Self::NodeJoin { .. } => "join",
+            // `Fault::describe` has separate sentences for these.
+            Self::Reconnect { .. } | Self::Partition { .. } => "",
+        }
+    }
 }
 
 fn id_count(ids: &[Range<u32>]) -> usize {
@@ -185,14 +189,20 @@ fn describe_notice(scenario: &Scenario) -> String {
     let policies = 0..scenario.policies.len();
     let notice_ns = |policy: usize| scenario.under(policy).known_after_ns();
     let delays: BTreeSet<Nanos> = policies.clone().filter_map(notice_ns).collect();
-    let delays = delays.into_iter().map(show).collect::<Vec<_>>().join(" or ");
+    let delays = delays
+        .into_iter()
+        .map(show)
+        .collect::<Vec<_>>()
+        .join(" or ");
     let unnotified = policies.filter(|policy| notice_ns(*policy).is_none());
     let unnotified: Vec<&str> = unnotified
         .map(|policy| scenario.policies[policy].name())
         .collect();
     let notified = (!delays.is_empty()).then(|| format!("{delays} after load balancers are told"));
-    let unnotified = (!unnotified.is_empty()).then(|| format!("nobody tells {}", unnotified.join(", ")));
-    notified.into_iter()
+    let unnotified =
+        (!unnotified.is_empty()).then(|| format!("nobody tells {}", unnotified.join(", ")));
+    notified
+        .into_iter()
         .chain(unnotified)
         .collect::<Vec<_>>()
         .join("; ")

@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 
 use super::faults::{Fault, FaultKind};
-use super::fleet::ServerGroup;
+use super::proxy_profiles::{self, is_below, lay};
 use super::scenario::{Scenario, Source, one_word_for_policy};
-use super::systems::{self, is_below, lay};
+use super::topology::ServerGroup;
 use crate::base::rng::mix;
 use crate::base::time::Nanos;
 use crate::document::error::ConfigError;
@@ -25,9 +25,20 @@ const INHERITED_KEYS: [&str; 8] = [
     "duration", "warmup", "drain", "seed", "network", "engine", "trust", "view",
 ];
 /// Top-level keys that a dependency neither inherits nor may set.
-const FILE_ONLY_KEYS: [&str; 9] = ["name", "replications", "replications_max", "target", "expect", "objective", "drill", "guessed", "fleet"];
+const FILE_ONLY_KEYS: [&str; 9] = [
+    "name",
+    "replications",
+    "replications_max",
+    "target",
+    "expect",
+    "objective",
+    "drill",
+    "guessed",
+    "fleet",
+];
 /// Defaults for a group that sets `calls` but no capacity or service time, and so acts as a proxy.
-const PROXY_DEFAULTS: &str = "capacity = 10000\nservice.constant.mean = '100us'\ncalls.passes_errors = true";
+const PROXY_DEFAULTS: &str =
+    "capacity = 10000\nservice.constant.mean = '100us'\ncalls.passes_errors = true";
 
 /// The name of the front tier, which receives the clients' requests.
 pub const FRONT: &str = "front";
@@ -47,7 +58,9 @@ impl FleetBehind {
     /// Serializes the dependency's table, without inherited keys and the derived arrival rate.
     pub fn to_toml(&self) -> String {
         let mut pairs = Keys::written(|keys| self.scenario.clone().keys(keys));
-        pairs.retain(|(key, _)| !INHERITED_KEYS.contains(&&**key) && !FILE_ONLY_KEYS.contains(&&**key));
+        pairs.retain(|(key, _)| {
+            !INHERITED_KEYS.contains(&&**key) && !FILE_ONLY_KEYS.contains(&&**key)
+        });
         for (key, value) in &mut pairs {
             if let ("workload", Written::Table(pairs)) = (&**key, value) {
                 pairs.retain(|(key, _)| key != "arrivals");
@@ -235,7 +248,8 @@ fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
         remove_forbidden_keys(reader, &path, node, &keys, &rejection);
         if let Some(workload) = node.entry_mut("workload") {
             let rejection = Rejection {
-                problem: "is not for a fleet that others call: their requests are its arrivals".into(),
+                problem: "is not for a fleet that others call: their requests are its arrivals"
+                    .into(),
                 fix: "leave it out".into(),
             };
             let path = join(&path, "workload");
@@ -253,19 +267,32 @@ struct Rejection {
 }
 
 /// Returns why the fleet `caller` cannot call the dependency `name`, or `None` if it can.
-fn check_call(name: &str, caller: usize, known: &[DependencyTable], all: &[Entry]) -> Option<Rejection> {
+fn check_call(
+    name: &str,
+    caller: usize,
+    known: &[DependencyTable],
+    all: &[Entry],
+) -> Option<Rejection> {
     let names: Vec<&str> = all.iter().map(|entry| &*entry.key).collect();
     if !names.contains(&name) {
-        let suggestion = nearest(name, &names).map(|suggestion| format!("did you mean `{suggestion}`?"));
-        let fix =
-            suggestion.unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::name(name)));
-        return Some(Rejection { problem: "there is no such fleet".to_owned(), fix });
+        let suggestion =
+            nearest(name, &names).map(|suggestion| format!("did you mean `{suggestion}`?"));
+        let fix = suggestion
+            .unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::name(name)));
+        return Some(Rejection {
+            problem: "there is no such fleet".to_owned(),
+            fix,
+        });
     }
     let other = known.iter().position(|table| table.name == name)?;
-    let mut callers = std::iter::successors(Some(caller), |at| Some(known[at.checked_sub(1)?].caller));
+    let mut callers =
+        std::iter::successors(Some(caller), |at| Some(known[at.checked_sub(1)?].caller));
     if callers.any(|at| at == other + 1) {
         let fix = "take out one of the calls of the circle".to_owned();
-        return Some(Rejection { problem: format!("`{name}` would wait for itself"), fix });
+        return Some(Rejection {
+            problem: format!("`{name}` would wait for itself"),
+            fix,
+        });
     }
     let other_caller = known[other].caller;
     (other_caller != caller).then(|| {
@@ -276,13 +303,20 @@ fn check_call(name: &str, caller: usize, known: &[DependencyTable], all: &[Entry
             });
         let fix =
             format!("write a second fleet that is like `{name}`, with its share of the servers");
-        Rejection { problem: format!("{by} calls `{name}` too, and that is not possible yet"), fix }
+        Rejection {
+            problem: format!("{by} calls `{name}` too, and that is not possible yet"),
+            fix,
+        }
     })
 }
 
 /// Finds all dependencies breadth-first from the front tier, and stores the cost of calling each in
 /// `reader`.
-pub fn discover(root: &mut Node, reader: &mut SettingsReader<'_>, source: &Source<'_>) -> Vec<DependencyTable> {
+pub fn discover(
+    root: &mut Node,
+    reader: &mut SettingsReader<'_>,
+    source: &Source<'_>,
+) -> Vec<DependencyTable> {
     complete_groups(root);
     let Some(entries) = tables(root, reader) else {
         return Vec::new();
@@ -369,7 +403,7 @@ pub fn read(
         table.complete(front, calling.unwrap_or(front));
         let mut reader = reader.again();
         let mut scenario = Scenario::read(&mut reader, &table.tree, source.custom);
-        let mut fleet_errors = systems::errors(&mut scenario, &table.tree, &mut reader);
+        let mut fleet_errors = proxy_profiles::errors(&mut scenario, &table.tree, &mut reader);
         if fleet_errors.is_empty() && scenario.policies.len() > 1 {
             let problem = "names several policies, and a fleet behind has one so far";
             let fix = "compare them by a sweep over this key, or one by one with --set";
@@ -385,7 +419,10 @@ pub fn read(
                     .iter()
                     .position(|kind| kind.closed_loop.is_some()),
             ),
-            ("faults", scenario.faults.iter().position(has_reconnecting_clients)),
+            (
+                "faults",
+                scenario.faults.iter().position(has_reconnecting_clients),
+            ),
         ];
         fleet_errors.extend(clients.into_iter().filter_map(|(key, index)| {
             let error = ConfigError::new(
@@ -395,7 +432,8 @@ pub fn read(
             Some(reader.locate(error.fix("move it to the fleet in front")))
         }));
         // Errors in inherited or derived keys are already reported for the front tier.
-        let is_local = |key: &str| !is_below(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals");
+        let is_local =
+            |key: &str| !is_below(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals");
         fleet_errors.retain(|error| is_local(&error.key));
         let path = table.path();
         for error in &mut fleet_errors {
@@ -462,7 +500,9 @@ impl Scenario {
 
     /// Returns the index in [`Self::dependencies`] of the dependency called `fleet`.
     pub fn place_of(&self, fleet: &str) -> Option<usize> {
-        self.behind.iter().position(|dependency| dependency.name == fleet)
+        self.behind
+            .iter()
+            .position(|dependency| dependency.name == fleet)
     }
 
     /// Returns, for each fleet and each of its server groups, the fleet that the group calls.

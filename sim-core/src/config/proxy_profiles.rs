@@ -166,7 +166,9 @@ pub fn errors(
     let mut errors = read(scenario, root, reader);
     if scenario.systems.len() == scenario.policies.len() {
         // Every policy is a real proxy, whose defaults may supply what the file omits.
-        shared_errors.retain(|error| is_below(&error.key, &KEYS_IGNORED_BY_PROXIES) || errors.contains(error));
+        shared_errors.retain(|error| {
+            is_below(&error.key, &KEYS_IGNORED_BY_PROXIES) || errors.contains(error)
+        });
     }
     errors.retain(|error| !shared_errors.contains(error));
     errors.append(&mut shared_errors);
@@ -182,7 +184,11 @@ pub fn is_below(key: &str, tables: &[&str]) -> bool {
 
 /// Reads the settings of each real proxy among the policies of `scenario`, and returns their
 /// errors.
-fn read(scenario: &mut Scenario, root: &Node, file_reader: &SettingsReader<'_>) -> Vec<ConfigError> {
+fn read(
+    scenario: &mut Scenario,
+    root: &Node,
+    file_reader: &SettingsReader<'_>,
+) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     for policy in &scenario.policies {
         let Some((system, variant)) = policy.system() else {
@@ -191,7 +197,8 @@ fn read(scenario: &mut Scenario, root: &Node, file_reader: &SettingsReader<'_>) 
         let name = policy.name();
         let policy_table = root.get("policy").and_then(|policies| policies.get(name));
         let mut tree = base_settings(scenario);
-        let has = |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
+        let has =
+            |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
         // Istio's locality failover works only with outlier detection.
         let has_zones =
             has("outlier_ejection") && !scenario.zone_names().is_empty() && !scenario.has_tiers();
@@ -201,7 +208,9 @@ fn read(scenario: &mut Scenario, root: &Node, file_reader: &SettingsReader<'_>) 
         if tree.has("health_checks") || has("health_checks") {
             lay(&mut tree, &system.checks(), &|_| true);
         }
-        lay(&mut tree, root, &|key| !KEYS_IGNORED_BY_PROXIES.contains(&key));
+        lay(&mut tree, root, &|key| {
+            !KEYS_IGNORED_BY_PROXIES.contains(&key)
+        });
         if let Some(policy_table) = policy_table {
             lay(&mut tree, policy_table, &|key| OF_BALANCERS.contains(&key));
         }

@@ -88,7 +88,7 @@ fn also_list(word: &str, key: Key, keys: &mut Vec<Key>, first: usize) {
     }
 }
 
-/// Forwards `read`, `write` and `check` to the value type in the given tuple field.
+/// Forwards `read`, `write` and `check` to the value type in the given field.
 macro_rules! forward_to_inner {
     ($inner:tt) => {
         fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
@@ -130,24 +130,29 @@ impl<T, K: Kind<T>> Kind<T> for Brief<K> {
     }
 }
 
-/// Wraps a value type and applies `(old, new)` text replacements to the defaults and descriptions
-/// in its key reference.
-pub struct Reworded<K>(pub &'static [(&'static str, &'static str)], pub K);
+/// Wraps a value type whose nested keys are already documented under another path. Each reference
+/// entry gets the description of the outer key and a pointer to its counterpart.
+pub struct Like<K> {
+    /// Dotted path of the key that has the same nested keys.
+    pub other: &'static str,
+    /// Replaces the default of the first entry, which describes the default of the whole value.
+    pub default: Option<&'static str>,
+    /// The wrapped value type.
+    pub inner: K,
+}
 
-impl<T, K: Kind<T>> Kind<T> for Reworded<K> {
-    forward_to_inner!(1);
+impl<T, K: Kind<T>> Kind<T> for Like<K> {
+    forward_to_inner!(inner);
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
         let first = keys.len();
-        self.1.list(key, keys);
-        let reword = |text: &str| {
-            self.0
-                .iter()
-                .fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
-                .leak()
-        };
-        for key in &mut keys[first..] {
-            (key.default, key.meaning) = (reword(key.default), reword(key.meaning));
+        self.inner.list(key, keys);
+        for entry in &mut keys[first..] {
+            let suffix = &entry.path[key.path.len()..];
+            entry.meaning = format!("{} See `{}{suffix}`.", key.meaning, self.other).leak();
+        }
+        if let Some(default) = self.default {
+            keys[first].default = default;
         }
     }
 }
