@@ -1,16 +1,21 @@
-//! Tells the harness what compiled it and for what: instruction counts hold for both only. Puts `data/` into the program, and
-//! a digest of the engine, whose results are kept only for itself.
+//! Embeds `data/` in the binary and passes build information to the crate.
+//!
+//! `LBSIM_RUSTC` and `LBSIM_TARGET` name the compiler and the target, on which instruction counts
+//! depend. `LBSIM_ENGINE` is a digest of the source of `sim-core`, so that results of different
+//! engines are never mixed.
 
 use std::env::var;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// Files and folders of `data/` that are in the program, and the endings of the files in them that are not.
+/// Files in `data/` that are embedded.
 const FILES: [&str; 2] = ["samples.toml", "tour.toml"];
-/// The web site needs the first one, and the traces that it names: every byte of its program is loaded.
-const FOLDERS: [&str; 4] = ["scenarios", "traces", "oracles", "sweeps"];
-const LEFT_OUT: [&str; 2] = ["md", "py"];
+/// Directories in `data/` whose files are embedded. To keep the download small, the WebAssembly
+/// build embeds only the scenarios and the files that they name, so `scenarios` must come first.
+const DIRECTORIES: [&str; 4] = ["scenarios", "traces", "oracles", "sweeps"];
+/// Extensions of the files in those directories that are not embedded.
+const SKIPPED_EXTENSIONS: [&str; 2] = ["md", "py"];
 
 fn main() -> io::Result<()> {
     let compiler = var("RUSTC").expect("cargo names the compiler");
@@ -24,32 +29,33 @@ fn main() -> io::Result<()> {
         var("TARGET").expect("cargo names the target")
     );
     println!("cargo::rerun-if-changed=build.rs");
-    let folder = |name| var(name).expect("cargo names the folder");
-    let package = folder("CARGO_MANIFEST_DIR");
-    // A published package has its own copy. In the repository that is a link, which not every system follows.
+    let cargo_var = |name| var(name).expect("cargo names the folder");
+    let package = cargo_var("CARGO_MANIFEST_DIR");
+    // A published package has its own copy of `data`. In the repository, `data` is a symbolic link,
+    // which not every platform follows.
     let data = ["data", "../data"].map(|data| Path::new(&package).join(data));
     let data = data
         .iter()
         .find(|data| data.is_dir())
         .expect("the folder data");
-    // A published package is known by its version.
+    // In a published package this directory is missing, and the version identifies the engine.
     let engine = Path::new(&package).join("../sim-core/src");
     println!("cargo::rerun-if-changed={}", engine.display());
     println!("cargo::rustc-env=LBSIM_ENGINE={:016x}", digest(&engine)?);
     let mut names = FILES.map(str::to_owned).to_vec();
-    let is_for_web = folder("CARGO_CFG_TARGET_FAMILY") == "wasm";
+    let is_for_web = cargo_var("CARGO_CFG_TARGET_FAMILY") == "wasm";
     let mut scenarios = String::new();
-    for folder in FOLDERS {
-        println!("cargo::rerun-if-changed={}", data.join(folder).display());
-        for entry in fs::read_dir(data.join(folder))? {
+    for directory in DIRECTORIES {
+        println!("cargo::rerun-if-changed={}", data.join(directory).display());
+        for entry in fs::read_dir(data.join(directory))? {
             let path = entry?.path();
-            if LEFT_OUT
+            if SKIPPED_EXTENSIONS
                 .iter()
-                .all(|ending| path.extension() != Some(ending.as_ref()))
+                .all(|extension| path.extension() != Some(extension.as_ref()))
             {
                 let file = path.file_name().expect("a file").to_string_lossy();
-                let name = format!("{folder}/{file}");
-                if folder == FOLDERS[0] {
+                let name = format!("{directory}/{file}");
+                if directory == DIRECTORIES[0] {
                     scenarios += &fs::read_to_string(&path)?;
                 } else if is_for_web && !scenarios.contains(&format!("\"../{name}\"")) {
                     continue;
@@ -67,14 +73,14 @@ fn main() -> io::Result<()> {
     };
     let files: String = names.iter().map(file).collect();
     fs::write(
-        Path::new(&folder("OUT_DIR")).join("data.rs"),
+        Path::new(&cargo_var("OUT_DIR")).join("data.rs"),
         format!("&[{files}]"),
     )
 }
 
-/// FNV-1a of all files below a folder; 0 if it is missing.
-fn digest(folder: &Path) -> io::Result<u64> {
-    let Ok(entries) = fs::read_dir(folder) else {
+/// Returns the FNV-1a hash of all files below a directory, or 0 if the directory is missing.
+fn digest(directory: &Path) -> io::Result<u64> {
+    let Ok(entries) = fs::read_dir(directory) else {
         return Ok(0);
     };
     let paths = entries

@@ -62,7 +62,7 @@ fn merge(c: &mut Criterion) {
     );
 }
 
-/// Elements: gossip rounds. Each of 1,000 servers reports to one node, and gossip tells the others.
+/// Elements: gossip rounds. Each of 1,000 servers reports to one node, and gossip informs the rest.
 fn gossip(c: &mut Criterion) {
     let cases = [40, 200, 1_000].map(|nodes| {
         let mut scenario = endless_scenario(1_000, nodes, POLICIES[0]);
@@ -101,7 +101,7 @@ fn completion(c: &mut Criterion) {
     );
 }
 
-/// One case for each policy and server count.
+/// Returns one case for each policy and server count.
 fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Scenario)> {
     let cases = |&policy: &&str| {
         SERVERS.map(|count| {
@@ -114,7 +114,7 @@ fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Scenario)> {
     policies.iter().flat_map(cases).collect()
 }
 
-/// A scenario that lasts longer than any benchmark: one simulated day.
+/// Returns a scenario that outlasts any benchmark: one simulated day.
 fn endless_scenario(servers: u32, nodes: u32, policy: &str) -> Scenario {
     Scenario {
         duration_ns: 86_400 * SECOND,

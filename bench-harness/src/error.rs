@@ -1,23 +1,33 @@
-//! Why something could not be simulated, read or written.
+//! The errors of planning runs and of storing their results.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use sim_core::config::ConfigError;
+
+/// The result of reading a scenario or sweep file. The error lists every problem in the file.
+pub type Checked<T> = Result<T, Vec<ConfigError>>;
+
+/// An error from executing runs, or from reading or writing their results.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
+    /// A file operation failed.
     #[error("cannot {what} `{}`: {source}", path.display())]
     Io {
+        /// The operation, as a verb: `read`, `write`.
         what: &'static str,
+        /// The file or directory.
         path: PathBuf,
+        /// The error of the operating system.
         source: io::Error,
     },
-    /// The command must change before it can succeed.
+    /// The command cannot succeed unless its input changes. Holds the message for the user.
     #[error("{0}")]
     Refused(String),
 }
 
 impl StoreError {
-    /// Whether it may be gone later, as a full disk may.
+    /// Returns whether the same command may succeed later, as it may after a full disk.
     pub fn is_temporary(&self) -> bool {
         use io::ErrorKind as Kind;
         let Self::Io { source, .. } = self else {
@@ -38,7 +48,7 @@ impl StoreError {
     }
 }
 
-/// Turns an error of the system into one that says what was tried.
+/// Returns a function for `map_err` that adds the operation and the path to an I/O error.
 pub fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.to_owned();
     move |source| StoreError::Io { what, path, source }

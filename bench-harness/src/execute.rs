@@ -1,4 +1,4 @@
-//! Runs simulations on several threads, within the memory: what `run`, `compare` and `sweep` have in common.
+//! Schedules runs on threads within a memory budget, and estimates their cost.
 
 use std::cmp::Reverse;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -15,88 +15,100 @@ use sim_core::policy::Growth;
 use sim_core::report::memory;
 
 use crate::memory::Memory;
-use crate::shortage::MemoryWatch;
+use crate::shortage::MemoryGuard;
 
-/// About so many rows in `server_series.csv`, of all runs together: 35 MB.
-const SERVER_ROWS: u64 = 1_000_000;
+/// The approximate maximum number of rows in `server_series.csv`, which is about 35 MB.
+const MAX_SERVER_SERIES_ROWS: u64 = 1_000_000;
 
+/// A function that opens the trace of a scenario. The error is a message for the user.
 pub type OpenTrace<'a> = dyn Fn(&TraceConfig) -> Result<Box<dyn TraceSource>, String> + Sync + 'a;
 
-/// More threads than this speed up no run.
-const THREADS_MAX: usize = 1024;
-/// Cost of a request [ns], measured at 1 000 servers.
+/// The maximum number of threads. More would not speed up any run.
+const MAX_THREADS: usize = 1024;
+/// The base cost of simulating a request, measured with 1,000 servers.
 const REQUEST_NS: f64 = 200.0;
-/// What a request costs besides in the general request loop [ns].
-const MEMORY_NS: f64 = 400.0;
-/// What it costs besides if servers complete it in an event [ns].
+/// The extra cost of a request in the general request loop.
+const GENERAL_LOOP_NS: f64 = 400.0;
+/// The extra cost of a request if servers need an event to complete it.
 const EVENT_NS: f64 = 600.0;
-/// Cost of a server that a policy looks at for a request [ns].
-const LOOK_NS: f64 = 15.0;
-/// Cost of telling a load balancer the true state of a server [ns].
-const TRUTH_NS: f64 = 25.0;
-/// Cost of a heartbeat that arrives at a load balancer [ns].
+/// The cost of each server that a policy examines for a request.
+const SERVER_SCAN_NS: f64 = 15.0;
+/// The cost of copying the true state of a server into the view of one load balancer.
+const ORACLE_UPDATE_NS: f64 = 25.0;
+/// The cost of a heartbeat that arrives at a load balancer.
 const HEARTBEAT_NS: f64 = 15.0;
-/// Cost of a tick in which anything happens, at four load balancers [ns].
+/// The cost of a tick that has any work, with four load balancers.
 const TICK_NS: f64 = 3_000.0;
-/// Ticks in which something happens to a request: it arrives, is sent, is served, and its response comes.
-const TICKS_OF_REQUEST: f64 = 4.0;
-/// Requests of a trace that does not say how many it holds.
-const TRACE_REQUESTS: f64 = 1e6;
+/// The number of ticks in which a request causes work: arrival, dispatch, service and response.
+const TICKS_PER_REQUEST: f64 = 4.0;
+/// The number of requests that is assumed for a trace whose rate is unknown.
+const ASSUMED_TRACE_REQUESTS: f64 = 1e6;
 
+/// Runs jobs in parallel, with limits on threads and memory.
 pub struct Executor {
-    /// Threads for all runs together, at least 1.
+    /// The number of threads for all runs together. At least 1.
     pub threads: usize,
-    /// Memory for all runs together [bytes].
+    /// The memory budget for all runs together.
     pub memory_bytes: u64,
-    /// Set by a signal handler: no further run is started, and running ones are dropped.
+    /// Once this is set, usually by a signal handler, no run is started and running ones are
+    /// dropped.
     pub stop: Arc<AtomicBool>,
+    /// The counters for a progress display.
     pub progress: Progress,
-    /// Runs also record the load of each server over time.
+    /// Whether runs also record the load of each server over time.
     pub server_series: bool,
 }
 
-/// Who gets the frames of a run, as soon as they are there.
-pub struct Frames<'a> {
-    /// A multiple of the quantum.
+/// Receives the frames of a run while it is being simulated.
+pub struct FrameSink<'a> {
+    /// The simulated time per frame. It must be a multiple of the quantum.
     pub interval_ns: Nanos,
-    /// False ends the run.
-    pub each: &'a mut (dyn FnMut(Vec<Frame>) -> bool + Send),
+    /// Called with each batch of new frames. Returning false stops the run.
+    pub on_frames: &'a mut (dyn FnMut(Vec<Frame>) -> bool + Send),
 }
 
-/// Counters for a display. No result depends on them.
+/// Counters for a progress display. No result depends on them.
 #[derive(Debug, Default)]
 pub struct Progress {
+    /// The number of runs that have been scheduled or reused so far.
     pub runs: AtomicU64,
+    /// The number of runs in progress.
     pub running: AtomicU64,
+    /// The number of runs that have ended or were reused.
     pub finished: AtomicU64,
+    /// The number of runs that ended with an error.
     pub failed: AtomicU64,
-    /// Estimated time of all runs on one thread [ns].
+    /// The estimated time of all scheduled runs on one thread.
     pub cost_ns: AtomicU64,
-    /// Of that, simulated so far [ns].
+    /// The part of `cost_ns` that has been simulated.
     pub done_ns: AtomicU64,
 }
 
+/// A run to execute, with estimates of its time and memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Job {
-    /// Number of what is simulated in its plan.
-    pub subject: u32,
+    /// The index of the run spec in its plan.
+    pub spec: u32,
+    /// The number of the replication, from 0.
     pub replication: u32,
-    /// Estimated time on one thread [ns]: long runs are started first.
+    /// The estimated wall-clock time on one thread. Longer jobs start first.
     pub cost_ns: u64,
-    /// Most memory it takes [bytes].
+    /// The estimated peak memory.
     pub bytes: u64,
-    /// Of that, what its result takes afterwards [bytes].
+    /// The part of `bytes` that the result still occupies after the run.
     pub kept_bytes: u64,
 }
 
 impl Progress {
-    pub fn share(&self) -> f64 {
+    /// Returns the fraction of the estimated work that is done.
+    pub fn fraction(&self) -> f64 {
         self.done_ns.load(Relaxed) as f64 / self.cost_ns.load(Relaxed).max(1) as f64
     }
 }
 
 impl Job {
-    /// The first replication of the first policy.
+    /// Estimates the cost of one run of a scenario, averaged over its policies. The run spec and
+    /// the replication of the job are 0.
     pub fn new(scenario: &Scenario) -> Self {
         let Scenario {
             engine,
@@ -106,37 +118,38 @@ impl Job {
             ..
         } = scenario;
         let rate = Some(scenario.arrivals_per_s()).filter(|rate| !rate.is_nan());
-        let lasts_s = scenario.lasts_s(rate.unwrap_or(0.0), 1.0);
-        let requests = rate.map_or(TRACE_REQUESTS, |rate| rate * lasts_s);
+        let run_length_s = scenario.lasts_s(rate.unwrap_or(0.0), 1.0);
+        let requests = rate.map_or(ASSUMED_TRACE_REQUESTS, |rate| rate * run_length_s);
         let receivers = scenario.heartbeat_receivers();
         let servers = f64::from(scenario.planned_count());
-        let heartbeats = servers * f64::from(receivers) * lasts_s / seconds(heartbeat.interval_ns);
-        let busy_ticks = (lasts_s / seconds(engine.tick_ns)).min(requests * TICKS_OF_REQUEST);
+        let heartbeats =
+            servers * f64::from(receivers) * run_length_s / seconds(heartbeat.interval_ns);
+        let busy_ticks = (run_length_s / seconds(engine.tick_ns)).min(requests * TICKS_PER_REQUEST);
         let steps = if scenario.reports.oracle {
-            lasts_s / seconds(engine.quantum_ns)
+            run_length_s / seconds(engine.quantum_ns)
         } else {
             0.0
         };
-        let truths = servers * f64::from(nodes.count) * steps;
+        let oracle_updates = servers * f64::from(nodes.count) * steps;
         let request_ns = |policy| {
             REQUEST_NS
-                + MEMORY_NS * f64::from(scenario.needs_general_loop(policy))
+                + GENERAL_LOOP_NS * f64::from(scenario.needs_general_loop(policy))
                 + EVENT_NS * f64::from(scenario.needs_events(policy))
-                + LOOK_NS * servers * f64::from(policy.growth() == Growth::Linear)
+                + SERVER_SCAN_NS * servers * f64::from(policy.growth() == Growth::Linear)
         };
         let request_ns = policies.iter().map(request_ns).sum::<f64>() / policies.len() as f64;
         let cost_ns = requests * request_ns
             + heartbeats * HEARTBEAT_NS
             + busy_ticks * TICK_NS
-            + truths * TRUTH_NS;
-        let behind = scenario
+            + oracle_updates * ORACLE_UPDATE_NS;
+        let dependencies = scenario
             .behind
             .iter()
             .map(|fleet| Self::new(&fleet.scenario).cost_ns);
-        let cost_ns = cost_ns as u64 + behind.sum::<u64>();
+        let cost_ns = cost_ns as u64 + dependencies.sum::<u64>();
         let bytes = memory::estimate(scenario).bytes;
         Self {
-            subject: 0,
+            spec: 0,
             replication: 0,
             cost_ns,
             bytes,
@@ -146,14 +159,15 @@ impl Job {
 }
 
 impl Executor {
-    /// In most of the free memory, and by default on all cores.
+    /// Creates an executor that may use 80% of the free memory. `None` or 0 threads means all
+    /// cores.
     pub fn new(threads: Option<usize>) -> Self {
         let cores = || thread::available_parallelism().map_or(1, Into::into);
         Self {
             threads: threads
                 .filter(|threads| *threads > 0)
                 .unwrap_or_else(cores)
-                .min(THREADS_MAX),
+                .min(MAX_THREADS),
             memory_bytes: Memory::now().map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
             stop: Arc::default(),
             progress: Progress::default(),
@@ -161,32 +175,35 @@ impl Executor {
         }
     }
 
-    /// Makes all runs, the longest first, as many at once as there are threads and memory for. `make` simulates
-    /// one on a number of threads, or returns `None` if it was stopped; `take` gets the result. False: it was stopped
-    /// before the end. After an error no further run is started.
+    /// Executes jobs, longest first, with as many in parallel as threads and memory allow.
+    ///
+    /// `execute` runs one job on the given number of threads and returns `None` if it was stopped.
+    /// `collect` receives each result on the calling thread. After an error, no further job starts.
+    ///
+    /// Returns true if all jobs finished, and false if they were stopped.
     pub fn run_all<T: Send, E: Send>(
         &self,
         mut jobs: Vec<Job>,
-        make: impl Fn(Job, usize) -> Result<Option<T>, E> + Sync,
-        mut take: impl FnMut(Job, T) -> Result<(), E>,
+        execute: impl Fn(Job, usize) -> Result<Option<T>, E> + Sync,
+        mut collect: impl FnMut(Job, T) -> Result<(), E>,
     ) -> Result<bool, E> {
-        jobs.sort_by_key(|job| (job.cost_ns, Reverse((job.subject, job.replication))));
+        jobs.sort_by_key(|job| (job.cost_ns, Reverse((job.spec, job.replication))));
         let smallest = jobs.iter().map(|job| job.bytes).min().unwrap_or(0).max(1);
         let fitting = usize::try_from(self.memory_bytes / smallest).unwrap_or(usize::MAX);
         let workers = self.threads.min(jobs.len()).min(fitting).max(1);
-        // Runs are independent, so they come first; threads left over work inside a run.
+        // Independent runs parallelize best, so only spare threads work inside a run.
         let threads = (self.threads / workers).max(1);
         self.progress.runs.fetch_add(jobs.len() as u64, Relaxed);
         self.progress
             .cost_ns
             .fetch_add(jobs.iter().map(|job| job.cost_ns).sum(), Relaxed);
         let (finished, results) = mpsc::channel();
-        let (make, finished) = (&make, &finished);
-        let (mut running, mut used_bytes, mut is_whole) = (0, 0, true);
+        let (execute, finished) = (&execute, &finished);
+        let (mut running, mut used_bytes, mut all_finished) = (0, 0, true);
         thread::scope(|scope| {
             loop {
                 let free_bytes = self.memory_bytes.saturating_sub(used_bytes);
-                // One run goes on whatever memory there is.
+                // A job that exceeds the budget still runs, but alone.
                 let fits = |job: &Job| job.bytes <= free_bytes || running == 0;
                 if running < workers
                     && !self.stop.load(Relaxed)
@@ -197,40 +214,41 @@ impl Executor {
                     used_bytes += job.bytes;
                     self.progress.running.fetch_add(1, Relaxed);
                     let work = move || {
-                        let made = catch_unwind(AssertUnwindSafe(|| {
-                            on_threads(threads, || make(job, threads))
+                        let outcome = catch_unwind(AssertUnwindSafe(|| {
+                            on_threads(threads, || execute(job, threads))
                         }));
                         finished
-                            .send((job, made))
+                            .send((job, outcome))
                             .expect("the results are received below");
                     };
-                    // If the system gives no thread, this one does the work.
+                    // If no thread can be spawned, run the job on this one.
                     if workers == 1 || thread::Builder::new().spawn_scoped(scope, work).is_err() {
                         work();
                     }
                 } else if running > 0 {
-                    let (job, made) = results.recv().expect("each run sends its result");
+                    let (job, outcome) = results.recv().expect("each run sends its result");
                     running -= 1;
                     used_bytes -= job.bytes.saturating_sub(job.kept_bytes);
                     self.progress.running.fetch_sub(1, Relaxed);
                     self.progress.finished.fetch_add(1, Relaxed);
-                    let made = made.unwrap_or_else(|panic| {
+                    let outcome = outcome.unwrap_or_else(|panic| {
                         self.stop.store(true, Relaxed);
                         resume_unwind(panic)
                     });
-                    match made? {
-                        Some(made) => take(job, made)?,
-                        None => is_whole = false,
+                    match outcome? {
+                        Some(outcome) => collect(job, outcome)?,
+                        None => all_finished = false,
                     }
                 } else {
                     return Ok(());
                 }
             }
         })?;
-        Ok(is_whole && jobs.is_empty())
+        Ok(all_finished && jobs.is_empty())
     }
 
-    /// Makes one run of a policy of `scenario`, with frames for somebody who watches. `None`: it was stopped.
+    /// Simulates one policy of `scenario` and updates the progress. Returns `None` if it was
+    /// stopped.
     pub fn run(
         &self,
         job: &Job,
@@ -238,7 +256,7 @@ impl Executor {
         policy: usize,
         threads: usize,
         traces: &OpenTrace<'_>,
-        mut frames: Option<Frames<'_>>,
+        mut frames: Option<FrameSink<'_>>,
     ) -> Result<Option<RunResult>, RunError> {
         let trace = match &scenario.workload.arrivals {
             Arrivals::Trace(config) => Some(traces(config).map_err(RunError::Trace)?),
@@ -256,37 +274,38 @@ impl Executor {
             ..Options::default()
         };
         let mut simulation = Simulation::new(scenario, policy, job.replication, options)?;
-        let mut told_ns = 0;
-        let mut tell = |share: f64| {
-            let done_ns = (job.cost_ns as f64 * share.min(1.0)) as u64;
+        let mut reported_ns = 0;
+        let mut report_progress = |fraction: f64| {
+            let done_ns = (job.cost_ns as f64 * fraction.min(1.0)) as u64;
             self.progress
                 .done_ns
-                .fetch_add(done_ns.saturating_sub(told_ns), Relaxed);
-            told_ns = told_ns.max(done_ns);
+                .fetch_add(done_ns.saturating_sub(reported_ns), Relaxed);
+            reported_ns = reported_ns.max(done_ns);
         };
-        let mut memory = MemoryWatch::default();
-        let mut goes_on = true;
-        while goes_on {
-            goes_on = simulation.advance()?;
+        let mut memory = MemoryGuard::default();
+        let mut is_running = true;
+        while is_running {
+            is_running = simulation.advance()?;
             let is_wanted = frames
                 .as_mut()
-                .is_none_or(|to| (to.each)(simulation.take_frames()));
+                .is_none_or(|sink| (sink.on_frames)(simulation.take_frames()));
             if !is_wanted || self.stop.load(Relaxed) {
                 return Ok(None);
             }
-            memory.look(
+            memory.check(
                 &mut simulation,
                 scenario,
                 self.progress.running.load(Relaxed),
             )?;
-            tell(simulation.now_ns() as f64 / scenario.duration_ns.max(1) as f64);
+            report_progress(simulation.now_ns() as f64 / scenario.duration_ns.max(1) as f64);
         }
-        tell(1.0);
+        report_progress(1.0);
         Ok(Some(simulation.finish()))
     }
 }
 
-/// Length of the intervals of `server_series.csv`: a sample interval, or several of them if there are many servers or runs.
+/// Returns the interval of `server_series.csv`: the smallest multiple of the sample interval that
+/// keeps the file to about a million rows.
 pub fn series_interval_ns(scenario: &Scenario) -> Nanos {
     let Scenario {
         duration_ns,
@@ -306,10 +325,11 @@ pub fn series_interval_ns(scenario: &Scenario) -> Nanos {
     let rows = rows_per_sample.saturating_mul(duration_ns / engine.sample_interval_ns);
     engine
         .sample_interval_ns
-        .saturating_mul(rows.div_ceil(SERVER_ROWS).max(1))
+        .saturating_mul(rows.div_ceil(MAX_SERVER_SERIES_ROWS).max(1))
 }
 
-/// Does the work on a thread of a pool of this size, which the engine then uses.
+/// Runs `work` in a new rayon pool with this many threads, which the engine then uses. Runs it
+/// directly for one thread, or if the pool cannot be created.
 pub fn on_threads<T: Send>(threads: usize, work: impl FnOnce() -> T + Send) -> T {
     let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
     match (threads > 1).then(|| pool.build()) {
@@ -324,9 +344,10 @@ mod tests {
 
     use super::*;
 
+    /// Creates one job for each pair of cost and memory.
     fn jobs(sizes: &[(u64, u64)]) -> Vec<Job> {
-        let job = |(subject, &(cost_ns, bytes))| Job {
-            subject,
+        let job = |(spec, &(cost_ns, bytes))| Job {
+            spec,
             replication: 0,
             cost_ns,
             bytes,
@@ -342,9 +363,9 @@ mod tests {
         }
     }
 
-    /// Goal: the estimate is right to a factor of 4, compared with a similar run.
+    /// The estimated ratio between two similar runs is within a factor of 4 of the measured ratio.
     #[test]
-    fn the_estimate_knows_what_is_slow() {
+    fn estimates_match_measured_slowdowns() {
         let cost_ns = |changes: &[(&str, &str)]| {
             let text = "name = 'x'
                 duration = '1s'
@@ -362,8 +383,8 @@ mod tests {
             ("workload.arrivals.poisson.rate", "300%"),
             ("servers.0.backlog", "unbounded"),
         ];
-        // The last column is measured.
-        for (changes, than, times) in [
+        // Each case has the slow settings, the fast settings and the measured ratio of their times.
+        for (changes, baseline, measured_ratio) in [
             (
                 &[("policy", "{ least_time = { inflight = true } }")][..],
                 &[][..],
@@ -377,46 +398,49 @@ mod tests {
             (&[("view.oracle", "true")], &[], 8.0),
             (&overload, &[overload[0], overload[1], ("drain", "0s")], 2.0),
         ] {
-            let estimate = cost_ns(changes) / cost_ns(than);
+            let estimate = cost_ns(changes) / cost_ns(baseline);
             assert!(
-                (0.25..4.0).contains(&(estimate / times)),
+                (0.25..4.0).contains(&(estimate / measured_ratio)),
                 "{changes:?}: {estimate}"
             );
         }
     }
 
     #[test]
-    fn long_runs_are_first_and_one_too_large_for_the_memory_runs_too() {
+    fn long_jobs_start_first_and_oversized_jobs_still_run() {
         let mut order = Vec::new();
-        let take = |job: Job, ()| -> Result<(), ()> {
-            order.push(job.subject);
+        let collect = |job: Job, ()| -> Result<(), ()> {
+            order.push(job.spec);
             Ok(())
         };
         let jobs = jobs(&[(1, 10), (9, 800), (9, 50), (5, 20)]);
         let executor = executor(1);
-        assert_eq!(executor.run_all(jobs, |_, _| Ok(Some(())), take), Ok(true));
+        assert_eq!(
+            executor.run_all(jobs, |_, _| Ok(Some(())), collect),
+            Ok(true)
+        );
         assert_eq!(order, [1, 2, 3, 0]);
     }
 
     #[test]
-    fn runs_at_once_fit_into_the_memory() {
-        let (used, most) = (AtomicU64::new(0), AtomicU64::new(0));
-        let make = |job: Job, _| -> Result<Option<()>, ()> {
-            most.fetch_max(used.fetch_add(job.bytes, Relaxed) + job.bytes, Relaxed);
+    fn concurrent_jobs_stay_within_the_memory_budget() {
+        let (used, peak) = (AtomicU64::new(0), AtomicU64::new(0));
+        let execute = |job: Job, _| -> Result<Option<()>, ()> {
+            peak.fetch_max(used.fetch_add(job.bytes, Relaxed) + job.bytes, Relaxed);
             thread::sleep(Duration::from_millis(1));
             used.fetch_sub(job.bytes, Relaxed);
             Ok(Some(()))
         };
         let jobs = jobs(&[(1, 40); 20]);
         let executor = executor(8);
-        assert_eq!(executor.run_all(jobs, make, |_, ()| Ok(())), Ok(true));
-        assert!(most.load(Relaxed) <= 80, "{most:?}");
+        assert_eq!(executor.run_all(jobs, execute, |_, ()| Ok(())), Ok(true));
+        assert!(peak.load(Relaxed) <= 80, "{peak:?}");
     }
 
     #[test]
-    fn an_error_or_a_stop_ends_it_early() {
+    fn an_error_or_a_stop_request_ends_the_work_early() {
         let fails = |job: Job, _| {
-            if job.subject == 1 {
+            if job.spec == 1 {
                 Err("no")
             } else {
                 Ok(Some(()))
@@ -428,11 +452,11 @@ mod tests {
             Err("no")
         );
         executor.stop.store(true, Relaxed);
-        let made = executor.run_all(
+        let outcome = executor.run_all(
             jobs(&[(1, 1)]),
             |_, _| Ok::<_, ()>(Some(())),
             |_, ()| Ok(()),
         );
-        assert_eq!(made, Ok(false));
+        assert_eq!(outcome, Ok(false));
     }
 }

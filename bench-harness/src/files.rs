@@ -1,5 +1,8 @@
-//! Files by path, on the disk or inside the program: `data/` is in it, below `INSIDE`. So a sample scenario finds its trace,
-//! and a sample sweep its base, as they do in the repository.
+//! File access: the embedded copy of `data/`, and atomic writes to disk.
+//!
+//! Paths that start with `lbsim:` refer to embedded files, and [`open`] accepts both kinds of path.
+//! A sample scenario therefore finds its trace, and a sample sweep its base scenario, by the same
+//! relative paths as in the repository.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,27 +16,31 @@ use tempfile::NamedTempFile;
 
 use crate::error::{StoreError, failed};
 
-/// Path below `data/`, and content.
-const DATA: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/data.rs"));
-/// Start of the paths of files inside the program.
-const INSIDE: &str = "lbsim:";
+/// The embedded files: the path below `data/`, and the content. `build.rs` generates the list.
+const EMBEDDED_FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/data.rs"));
+/// The first component of the paths of embedded files.
+const EMBEDDED_PREFIX: &str = "lbsim:";
 
-const UNFINISHED: &str = ".lbsim-";
-/// How often a file is written if other processes remove it as abandoned.
-const TRIES: u32 = 5;
+/// The prefix of the temporary name that a file has while it is being written.
+const TEMPORARY_PREFIX: &str = ".lbsim-";
+/// The number of attempts to write a file that another process may remove as abandoned.
+const MAX_WRITE_ATTEMPTS: u32 = 5;
 
-/// Folders of `data/` with samples.
+/// The directory in `data/` with the sample scenarios.
 pub const SCENARIOS: &str = "scenarios";
+/// The directory in `data/` with the sample sweeps.
 pub const SWEEPS: &str = "sweeps";
 
-/// A scenario or sweep file inside the program.
+/// An embedded scenario or sweep file.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
+    /// The file name without `.toml`.
     pub name: &'static str,
+    /// The content of the file.
     pub text: &'static str,
 }
 
-/// What a scenario or sweep file shows: the first sentence of its comment.
+/// Returns the first sentence of the comment at the top of a scenario or sweep file.
 pub fn about(text: &str) -> String {
     let comment = text
         .lines()
@@ -48,10 +55,11 @@ pub fn about(text: &str) -> String {
         .to_owned()
 }
 
-pub fn samples(folder: &str) -> impl Iterator<Item = Sample> {
-    DATA.iter().filter_map(move |(path, _)| {
+/// Returns the samples in [`SCENARIOS`] or [`SWEEPS`], sorted by path.
+pub fn samples(directory: &str) -> impl Iterator<Item = Sample> {
+    EMBEDDED_FILES.iter().filter_map(move |(path, _)| {
         let name = path
-            .strip_prefix(folder)?
+            .strip_prefix(directory)?
             .strip_prefix('/')?
             .strip_suffix(".toml")?;
         Some(Sample {
@@ -61,7 +69,7 @@ pub fn samples(folder: &str) -> impl Iterator<Item = Sample> {
     })
 }
 
-/// All scenarios inside the program, by the question of a user that they answer, as `data/samples.toml` says.
+/// Returns the sample scenarios, grouped by the question that they answer in `data/samples.toml`.
 pub fn questions() -> Vec<(String, Vec<Sample>)> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -70,76 +78,92 @@ pub fn questions() -> Vec<(String, Vec<Sample>)> {
         samples: Vec<String>,
     }
     let file: BTreeMap<String, Vec<Question>> = toml::from_str(text("samples.toml")).expect("TOML");
-    let named = |name: &String| samples(SCENARIOS).find(|one| one.name == name).expect(name);
+    let named = |name: &String| {
+        samples(SCENARIOS)
+            .find(|sample| sample.name == name)
+            .expect(name)
+    };
     let questions = file.into_values().flatten();
     questions
-        .map(|one| (one.text, one.samples.iter().map(named).collect()))
+        .map(|question| (question.text, question.samples.iter().map(named).collect()))
         .collect()
 }
 
-/// The path of a sample, for the functions below.
-pub fn sample(folder: &str, name: &str) -> Option<PathBuf> {
-    let sample = samples(folder).find(|sample| sample.name == name)?;
+/// Returns the path of a sample in the form that [`open`] accepts, or `None` if it does not exist.
+pub fn sample(directory: &str, name: &str) -> Option<PathBuf> {
+    let sample = samples(directory).find(|sample| sample.name == name)?;
     Some(
-        Path::new(INSIDE)
-            .join(folder)
+        Path::new(EMBEDDED_PREFIX)
+            .join(directory)
             .join(format!("{}.toml", sample.name)),
     )
 }
 
-/// The text of a file of `data/` that is inside the program.
+/// Returns the content of an embedded text file, given its path below `data/`.
+///
+/// # Panics
+/// If the file is not embedded or is not UTF-8.
 pub fn text(path: &str) -> &'static str {
-    let (_, bytes) = DATA
+    let (_, bytes) = EMBEDDED_FILES
         .iter()
-        .find(|(known, _)| *known == path)
+        .find(|(embedded_path, _)| *embedded_path == path)
         .expect("a file of data/");
     str::from_utf8(bytes).expect("a text")
 }
 
+/// Returns whether a path refers to an embedded file.
 pub fn is_inside(path: &Path) -> bool {
-    path.starts_with(INSIDE)
+    path.starts_with(EMBEDDED_PREFIX)
 }
 
+/// Opens an embedded file or a file on disk.
 pub fn open(path: &Path) -> io::Result<Box<dyn Read + Send + Sync>> {
-    let Ok(inside) = path.strip_prefix(INSIDE) else {
+    let Ok(relative) = path.strip_prefix(EMBEDDED_PREFIX) else {
         let file = File::open(path)?;
-        // PowerShell writes UTF-16. Browsers load every byte of this program.
+        // PowerShell writes UTF-16. The WebAssembly build omits the decoder to stay small.
         return Ok(if cfg!(target_family = "wasm") {
             Box::new(file)
         } else {
             Box::new(DecodeReaderBytes::new(file))
         });
     };
-    // A trace of a scenario is `scenarios/../traces/x.csv`.
-    let mut plain = PathBuf::new();
-    for part in inside.components() {
+    // Resolve `..`, as in `scenarios/../traces/x.csv`.
+    let mut resolved = PathBuf::new();
+    for part in relative.components() {
         if part == Component::ParentDir {
-            plain.pop();
+            resolved.pop();
         } else {
-            plain.push(part);
+            resolved.push(part);
         }
     }
-    let found = DATA.iter().find(|(known, _)| Path::new(known) == plain);
-    Ok(Box::new(found.ok_or(io::ErrorKind::NotFound)?.1))
+    let entry = EMBEDDED_FILES
+        .iter()
+        .find(|(embedded_path, _)| Path::new(embedded_path) == resolved);
+    Ok(Box::new(entry.ok_or(io::ErrorKind::NotFound)?.1))
 }
 
+/// Reads an embedded file or a file on disk as text.
 pub fn read(path: &Path) -> io::Result<String> {
     io::read_to_string(open(path)?)
 }
 
+/// Formats the message for a file that cannot be read.
 pub fn cannot_read(path: &Path, error: &io::Error) -> String {
     format!("cannot read {}: {error}", path.display())
 }
 
-/// The small files that a scenario names, each read once.
+/// A cache of the small files that a scenario refers to.
 #[derive(Clone, Debug, Default)]
 pub struct NamedFiles {
-    /// The scenario. The files lie beside it.
+    /// The path of the scenario. File names are relative to its directory.
     pub path: PathBuf,
+    /// The content of each file that has been read, by its name in the scenario.
     pub texts: RefCell<BTreeMap<String, String>>,
 }
 
 impl NamedFiles {
+    /// Returns the content of a file, and reads it on first use. The error is a message for the
+    /// user.
     pub fn read(&self, name: &str) -> Result<String, String> {
         if let Some(text) = self.texts.borrow().get(name) {
             return Ok(text.clone());
@@ -153,7 +177,8 @@ impl NamedFiles {
     }
 }
 
-/// Makes sure that a file, or the names in a folder, survive a loss of power. Only Unix can do that without write access.
+/// Syncs a file or the entries of a directory to disk. Does nothing outside Unix, where that would
+/// need write access.
 pub fn sync(path: &Path) -> io::Result<()> {
     if cfg!(unix) {
         File::open(path)?.sync_all()
@@ -162,19 +187,22 @@ pub fn sync(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether a file may be written: it is new, empty, or begins with `start`, as those that lbsim wrote there before. Else an
-/// error says why not.
+/// Checks that writing to `path` would not destroy a file of the user.
+///
+/// The file must be missing, empty, or begin with `start`, as an earlier output of lbsim does. The
+/// error is a message for the user.
 pub fn check_replaceable(path: &Path, start: &str) -> Result<(), String> {
     let is_ours = || {
-        let mut found = Vec::new();
+        let mut actual_start = Vec::new();
         let opened = File::open(path);
-        let read = opened.and_then(|file| file.take(start.len() as u64).read_to_end(&mut found));
-        read.is_ok() && found == start.as_bytes()
+        let read =
+            opened.and_then(|file| file.take(start.len() as u64).read_to_end(&mut actual_start));
+        read.is_ok() && actual_start == start.as_bytes()
     };
     let reason = match fs::metadata(path) {
-        Ok(there) if there.is_dir() => "it is a folder",
-        Ok(there) if !there.is_file() => "it is no file",
-        Ok(there) if there.len() > 0 && !is_ours() => {
+        Ok(metadata) if metadata.is_dir() => "it is a folder",
+        Ok(metadata) if !metadata.is_file() => "it is no file",
+        Ok(metadata) if metadata.len() > 0 && !is_ours() => {
             "it exists and holds something else: name another file"
         }
         _ => return Ok(()),
@@ -182,7 +210,8 @@ pub fn check_replaceable(path: &Path, start: &str) -> Result<(), String> {
     Err(format!("cannot write `{}`: {reason}", path.display()))
 }
 
-/// For files with new names, which others may read as the user's mask says.
+/// Returns a builder for files with unique names. Unlike those of a default builder, their
+/// permissions follow the user's umask.
 #[cfg_attr(not(unix), expect(unused_mut, reason = "there are no modes"))]
 pub fn new_file<'n>() -> tempfile::Builder<'n, 'n> {
     let mut builder = tempfile::Builder::new();
@@ -191,23 +220,25 @@ pub fn new_file<'n>() -> tempfile::Builder<'n, 'n> {
     builder
 }
 
-/// Starts a file that will be called `path` once it is whole.
+/// Creates a temporary file next to `path`. The caller renames it to `path` when it is complete.
 pub fn begin(path: &Path) -> Result<NamedTempFile, StoreError> {
     let file = new_file()
-        .prefix(UNFINISHED)
+        .prefix(TEMPORARY_PREFIX)
         .tempfile_in(path.with_file_name(""));
     let file = file.map_err(failed("write", path))?;
-    // The lock shows other processes that the file is not abandoned.
+    // The lock tells other processes that the file is not abandoned.
     let _ = file.as_file().try_lock();
     Ok(file)
 }
 
-/// Writes a file: whole, or not at all.
+/// Writes a file atomically: readers see either the old content or all of the new content.
+///
+/// `content` is called again if the write has to be retried.
 pub fn write_whole(
     path: &Path,
     mut content: impl FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), StoreError> {
-    // A link stays one.
+    // Write to the target of a symbolic link, so that the rename does not replace the link.
     let target = path.canonicalize().ok().filter(|_| path.is_symlink());
     let path = target.as_deref().unwrap_or(path);
     let mut write = || {
@@ -220,36 +251,38 @@ pub fn write_whole(
         });
         written.map_err(failed("write", path))
     };
-    for _ in 1..TRIES {
+    for _ in 1..MAX_WRITE_ATTEMPTS {
         match write() {
-            // Before it was locked, another process may have removed the file as abandoned.
+            // Another process may have removed the file as abandoned before it was locked.
             Err(StoreError::Io { source, .. })
                 if source.kind() == io::ErrorKind::NotFound
                     && path.parent().is_some_and(Path::is_dir) => {}
-            done => return done,
+            result => return result,
         }
     }
     write()
 }
 
-/// The paths of all that is in a folder, in order; none if it is missing.
-pub fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
-    let entries = match fs::read_dir(folder) {
+/// Returns the sorted paths of the entries of a directory. A missing directory has no entries.
+pub fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>),
     };
-    let entries = entries.map_err(failed("read", folder))?;
+    let entries = entries.map_err(failed("read", directory))?;
     let mut paths: Vec<PathBuf> = entries.iter().map(fs::DirEntry::path).collect();
     paths.sort();
     Ok(paths)
 }
 
+/// Returns whether a path is the temporary name of a file that is not completely written.
 pub fn is_unfinished(path: &Path) -> bool {
     path.file_name()
-        .is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED))
+        .is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY_PREFIX))
 }
 
-/// Removes those of these files whose processes have ended: their locks end with them. On systems without locks they stay.
+/// Removes those of the given files that no process has locked. A lock ends with its process. On
+/// systems without file locks, nothing is removed.
 pub fn remove_abandoned<'p>(paths: impl Iterator<Item = &'p PathBuf>) {
     for path in paths {
         if OpenOptions::new()

@@ -1,18 +1,22 @@
-//! The workload on which speed is measured, at any size.
+//! The scenario on which benchmarks measure speed, for any fleet size. Tests use it too.
 
 use sim_core::config::{ConfigError, Scenario};
 
 /// A [`benchmark`] has at least this many requests per server. They take 50 ms of simulated time,
 /// or five service times, so about 80% of them complete within the run.
-pub const REQUESTS_PER_SERVER_MIN: u64 = 16;
+pub const MIN_REQUESTS_PER_SERVER: u64 = 16;
 
-/// Servers with four slots at a load of 0.8, for about `requests` requests and at least 40 ticks.
+/// Returns a fleet at 80% utilization whose servers have a concurrency of 4. The run has about
+/// `requests` requests and lasts at least 40 ticks.
+///
+/// # Panics
+/// If a count is out of range, or the policy cannot run on this fleet.
 pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Scenario {
     parse(servers, nodes, policy, requests).expect("a valid fleet and policy")
 }
 
-/// The same fleet for timing: every policy simulates the same requests, and at least
-/// [`REQUESTS_PER_SERVER_MIN`] per server.
+/// Returns a [`scenario`] for timing. Every policy simulates the same requests, and there are at
+/// least [`MIN_REQUESTS_PER_SERVER`] per server.
 ///
 /// # Errors
 /// A count is out of range, or the policy cannot run on this fleet.
@@ -22,7 +26,7 @@ pub fn benchmark(
     policy: &str,
     requests: u64,
 ) -> Result<Scenario, Vec<ConfigError>> {
-    let requests = requests.max(REQUESTS_PER_SERVER_MIN * u64::from(servers));
+    let requests = requests.max(MIN_REQUESTS_PER_SERVER * u64::from(servers));
     // A run normally continues until its slowest request ends. Under a policy that herds, that
     // can make it 80 times longer.
     Ok(Scenario {
@@ -37,7 +41,7 @@ fn parse(
     policy: &str,
     requests: u64,
 ) -> Result<Scenario, Vec<ConfigError>> {
-    // A server with four slots and a service time of 10 ms serves 400 requests a second.
+    // A server with a concurrency of 4 and a service time of 10 ms serves 400 req/s.
     let rate = 0.8 * 400.0 * f64::from(servers);
     let ticks = (requests as f64 / rate / 500e-6).ceil().max(40.0);
     let duration_us = 500 * ticks as u64;

@@ -1,6 +1,7 @@
-//! A folder of results: what was simulated, the journals from which it can be resumed, and tables once all is done.
+//! Reads and writes a results directory: a manifest, journals for resuming, and the final tables.
 //!
-//! The tables are the same bytes whoever made the runs, and in whatever order. Each file is there whole or not at all.
+//! The tables are byte-identical regardless of which processes executed the runs, and in which
+//! order. Every file is written atomically.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,8 +11,8 @@ use std::time::Duration;
 
 use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sim_core::base::statistics::Interval;
 use sim_core::base::text::distinct;
 use sim_core::base::time::{MILLISECOND, seconds};
@@ -30,43 +31,109 @@ use sim_core::report::results::{Inputs, Point, Results, Run};
 use crate::error::{StoreError, failed};
 use crate::files::{self, is_unfinished, remove_abandoned, write_whole};
 use crate::journal::JOURNAL;
-use crate::memory;
 use crate::runs::Runs;
 use crate::sweep::identity::{COMMIT, ENGINE};
 use crate::sweep::plan::Plan;
+use crate::{json, memory};
 
-/// Says what made the folder.
+/// The file that records which inputs and which build produced the results.
 const MANIFEST: &str = "manifest.json";
+/// The value of `tool` in a manifest.
+const TOOL: &str = "lbsim";
 
-/// A file, its columns, and the number of its rows for a run.
-type PartTable = (&'static str, &'static [PartColumn], fn(&RunResult) -> usize);
+/// The manifest of a directory whose runs have not all finished.
+#[derive(Serialize)]
+struct InitialManifest<'a> {
+    tool: &'static str,
+    inputs: &'a Inputs,
+}
 
-/// Files with a row for each part (server, load balancer, interval) of each run of a scenario.
+/// The manifest of a complete directory. `data/README.md` describes the fields.
+#[derive(Serialize)]
+struct Manifest<'a, E> {
+    tool: &'static str,
+    version: &'static str,
+    engine: &'static str,
+    commit: &'static str,
+    name: &'a str,
+    policies: Vec<&'a str>,
+    axes: &'a [String],
+    seed: Option<u64>,
+    points: usize,
+    replications: Option<usize>,
+    runs: usize,
+    failed: usize,
+    host_cores: Option<usize>,
+    run_wall_s: f64,
+    engine_ns_per_request: Option<f64>,
+    peak_memory_bytes: Option<u64>,
+    inputs: &'a Inputs,
+    files: &'a [String],
+    #[serde(flatten)]
+    extra: E,
+}
+
+/// A CSV file with one row per part of a run. A part is a server, a load balancer or an interval.
+#[derive(Clone, Copy)]
+struct PartTable {
+    file: &'static str,
+    columns: &'static [PartColumn],
+    row_count: fn(&RunResult) -> usize,
+}
+
+/// The detailed tables, which are written for a single scenario but not for a sweep.
 const PART_TABLES: [PartTable; 4] = [
-    ("servers.csv", SERVER_COLUMNS, |run| run.servers.len()),
-    ("nodes.csv", NODE_COLUMNS, |run| run.nodes.len()),
-    ("timeseries.csv", SERIES_COLUMNS, |run| run.series.len()),
-    ("server_series.csv", SERVER_SERIES_COLUMNS, |run| {
-        run.frames.len() * run.servers.len()
-    }),
+    PartTable {
+        file: "servers.csv",
+        columns: SERVER_COLUMNS,
+        row_count: |run| run.servers.len(),
+    },
+    PartTable {
+        file: "nodes.csv",
+        columns: NODE_COLUMNS,
+        row_count: |run| run.nodes.len(),
+    },
+    PartTable {
+        file: "timeseries.csv",
+        columns: SERIES_COLUMNS,
+        row_count: |run| run.series.len(),
+    },
+    PartTable {
+        file: "server_series.csv",
+        columns: SERVER_SERIES_COLUMNS,
+        row_count: |run| run.frames.len() * run.servers.len(),
+    },
 ];
 
-/// Makes the folder for the results of a plan, or finds the one of the same scenario or sweep.
-pub fn open(folder: &Path, plan: &Plan) -> Result<(), StoreError> {
+/// The CSV column of a sweep axis.
+struct AxisColumn {
+    name: String,
+    /// One cell per point.
+    cells: Vec<String>,
+}
+
+/// Creates the results directory for a plan, or checks that an existing one can be reused.
+///
+/// # Errors
+/// The directory holds files that lbsim did not write, or results of a different kind: a sweep with
+/// another name, a scenario instead of a sweep, or the reverse.
+pub fn open(directory: &Path, plan: &Plan) -> Result<(), StoreError> {
     let refuse = |problem: &str| {
-        let folder = folder.display();
+        let directory = directory.display();
         Err(StoreError::Refused(format!(
-            "`{folder}` {problem}: choose another folder, or remove it"
+            "`{directory}` {problem}: choose another folder, or remove it"
         )))
     };
-    if folder.exists() && !folder.is_dir() {
+    if directory.exists() && !directory.is_dir() {
         return refuse("is no folder");
     }
-    fs::create_dir_all(folder).map_err(failed("make", folder))?;
-    let there = files::list(folder)?;
-    // Other processes write the manifest before all other files, so it is looked for last.
-    if let Some(theirs) = inputs(&manifest(folder)) {
-        let name = |inputs: &Inputs| {
+    fs::create_dir_all(directory).map_err(failed("make", directory))?;
+    let entries = files::list(directory)?;
+    // Another process may be creating the directory. It writes the manifest before any other file,
+    // so reading the manifest after the listing never misses it.
+    if let Some(theirs) = manifest_inputs(&read_manifest(directory)) {
+        // `None` for a single scenario.
+        let sweep_name = |inputs: &Inputs| {
             let sweep = inputs
                 .sweep
                 .as_ref()?
@@ -74,45 +141,51 @@ pub fn open(folder: &Path, plan: &Plan) -> Result<(), StoreError> {
                 .unwrap_or_default();
             Some(sweep.get("name").cloned())
         };
-        return match (name(&theirs), name(&plan.inputs)) {
+        return match (sweep_name(&theirs), sweep_name(&plan.inputs)) {
             (theirs, ours) if theirs == ours => Ok(()),
             (Some(_), _) => refuse("holds the results of another sweep"),
             (None, _) => refuse("holds the results of a scenario"),
         };
     }
-    // Journals are those of lbsim, whatever has become of the manifest.
-    let has_journal = there.contains(&folder.join(JOURNAL));
-    if !has_journal && there.iter().any(|path| !is_unfinished(path)) {
+    // A journal shows that lbsim wrote the directory, even if the manifest is missing or damaged.
+    let has_journal = entries.contains(&directory.join(JOURNAL));
+    if !has_journal && entries.iter().any(|path| !is_unfinished(path)) {
         return refuse("holds files that lbsim has not written");
     }
-    write_manifest(folder, &json!({ "tool": "lbsim", "inputs": plan.inputs }))
+    write_manifest(
+        directory,
+        &InitialManifest {
+            tool: TOOL,
+            inputs: &plan.inputs,
+        },
+    )
 }
 
-/// The manifest of a folder; `null` if there is none.
-fn manifest(folder: &Path) -> Value {
-    let text = fs::read_to_string(folder.join(MANIFEST)).unwrap_or_default();
+/// Reads the manifest of a directory. Returns `null` if it is missing or damaged.
+fn read_manifest(directory: &Path) -> Value {
+    let text = fs::read_to_string(directory.join(MANIFEST)).unwrap_or_default();
     serde_json::from_str(&text).unwrap_or_default()
 }
 
-fn inputs(manifest: &Value) -> Option<Inputs> {
+fn manifest_inputs(manifest: &Value) -> Option<Inputs> {
     Inputs::deserialize(&manifest["inputs"]).ok()
 }
 
-fn write_manifest(folder: &Path, manifest: &Value) -> Result<(), StoreError> {
-    let text = serde_json::to_string_pretty(manifest).expect("texts and numbers") + "\n";
-    write_whole(&folder.join(MANIFEST), |file| {
+fn write_manifest(directory: &Path, manifest: &impl Serialize) -> Result<(), StoreError> {
+    let text = format!("{:#}\n", json::to_value(manifest));
+    write_whole(&directory.join(MANIFEST), |file| {
         file.write_all(text.as_bytes())
     })
 }
 
-/// Reads the results of one scenario or sweep, whose runs may be in several folders.
-pub fn read(folders: &[&Path], custom: &[CustomPolicy]) -> Result<Results, StoreError> {
-    let folder = folders[0].display();
-    let refused = |problem: &str| StoreError::Refused(format!("`{folder}` {problem}"));
-    let inputs = inputs(&manifest(folders[0]));
+/// Reads the results of one scenario or sweep, whose runs may be spread over several directories.
+pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, StoreError> {
+    let directory = directories[0].display();
+    let refused = |problem: &str| StoreError::Refused(format!("`{directory}` {problem}"));
+    let inputs = manifest_inputs(&read_manifest(directories[0]));
     let inputs = inputs.ok_or_else(|| refused("holds no results of `lbsim run` or `sweep`"))?;
-    for other in &folders[1..] {
-        if self::inputs(&manifest(other)).as_ref() != Some(&inputs) {
+    for other in &directories[1..] {
+        if manifest_inputs(&read_manifest(other)).as_ref() != Some(&inputs) {
             return Err(refused(&format!(
                 "and `{}` hold results of different files or settings: compare folders of one sweep",
                 other.display()
@@ -125,7 +198,7 @@ pub fn read(folders: &[&Path], custom: &[CustomPolicy]) -> Result<Results, Store
             "was written by another build of lbsim, which this one cannot read: {error}"
         ))
     })?;
-    let runs = Runs::read(&plan, folders, |_| true)?;
+    let runs = Runs::read(&plan, directories, |_| true)?;
     if runs.missing(&plan).is_empty() {
         return Ok(runs.results(&plan));
     }
@@ -135,84 +208,80 @@ pub fn read(folders: &[&Path], custom: &[CustomPolicy]) -> Result<Results, Store
     ))
 }
 
-/// Writes all tables, and the manifest with what `about` says.
+/// Writes all tables and the manifest, and removes files that are left over from earlier commands.
+///
+/// The fields of `extra` are added to the manifest. Pass `()` for none.
 pub fn write(
-    folder: &Path,
+    directory: &Path,
     results: &Results,
     runs: &Runs,
-    about: Map<String, Value>,
+    extra: impl Serialize,
 ) -> Result<(), StoreError> {
-    let before = manifest(folder);
-    let mut files = write_tables(folder, results)?;
+    let previous = read_manifest(directory);
+    let mut files = write_tables(directory, results)?;
     files.push(MANIFEST.to_owned());
     let first = results.points.first().map(|point| &point.scenario);
-    let manifest = json!({
-        "tool": "lbsim",
-        "version": env!("CARGO_PKG_VERSION"),
-        "engine": ENGINE,
-        "commit": COMMIT,
-        "name": results.name,
-        "policies": results.policies(),
-        "axes": results.axes,
-        "seed": first.map(|scenario| scenario.seed),
-        "points": results.points.len(),
-        "replications": results.points.iter().map(|point| point.runs.len()).max(),
-        "runs": runs.known.len(),
-        "failed": results.failed(),
-        "host_cores": std::thread::available_parallelism().map(usize::from).ok(),
-        "run_wall_s": runs.effort.wall_s,
-        "engine_ns_per_request": runs.effort.ns_per_request(),
-        "peak_memory_bytes": memory::peak_bytes(),
-        "inputs": results.inputs,
-        "files": files,
-    });
-    let Value::Object(manifest) = manifest else {
-        unreachable!("it is written as one")
+    let manifest = Manifest {
+        tool: TOOL,
+        version: env!("CARGO_PKG_VERSION"),
+        engine: ENGINE,
+        commit: COMMIT,
+        name: &results.name,
+        policies: results.policies(),
+        axes: &results.axes,
+        seed: first.map(|scenario| scenario.seed),
+        points: results.points.len(),
+        replications: results.points.iter().map(|point| point.runs.len()).max(),
+        runs: runs.known.len(),
+        failed: results.failed(),
+        host_cores: std::thread::available_parallelism().map(usize::from).ok(),
+        run_wall_s: runs.effort.wall_s,
+        engine_ns_per_request: runs.effort.ns_per_request(),
+        peak_memory_bytes: memory::peak_bytes(),
+        inputs: &results.inputs,
+        files: &files,
+        extra,
     };
-    write_manifest(
-        folder,
-        &manifest
-            .into_iter()
-            .chain(about)
-            .collect::<Map<_, _>>()
-            .into(),
-    )?;
-    // What an earlier command has written and this one has not.
-    let written = BTreeSet::<String>::deserialize(&before["files"]).unwrap_or_default();
+    write_manifest(directory, &manifest)?;
+    // Remove files that an earlier command wrote and this one did not, but never outside the
+    // directory.
+    let written = BTreeSet::<String>::deserialize(&previous["files"]).unwrap_or_default();
     for name in written.iter().filter(|name| !files.contains(name)) {
         if Path::new(name)
             .components()
             .all(|part| matches!(part, Component::Normal(_)))
         {
-            let _ = fs::remove_file(folder.join(name));
+            let _ = fs::remove_file(directory.join(name));
         }
     }
-    // The details of a scenario are large. Those of a sweep are small and may have taken days.
+    // Stale journals of a single scenario are large, so they are removed. Those of a sweep are
+    // small and may have taken days to compute.
     if results.inputs.sweep.is_none() {
         remove_abandoned(runs.foreign.iter());
     }
     remove_abandoned(
-        files::list(folder)
+        files::list(directory)
             .unwrap_or_default()
             .iter()
             .filter(|p| is_unfinished(p)),
     );
-    files::sync(folder).map_err(failed("flush", folder))
+    files::sync(directory).map_err(failed("flush", directory))
 }
 
-/// Each fleet behind has the same tables in `fleets/NAME`.
-fn write_tables(folder: &Path, results: &Results) -> Result<Vec<String>, StoreError> {
+/// Writes the tables and returns their relative paths. Each dependency gets its own tables in
+/// `fleets/NAME`.
+fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, StoreError> {
     let mut names = Vec::new();
     for (fleet, results) in results.behind() {
         let fleet = format!("fleets/{fleet}");
-        let folder = folder.join(&fleet);
-        fs::create_dir_all(&folder).map_err(failed("make", &folder))?;
-        let tables = write_tables(&folder, &results)?;
+        let directory = directory.join(&fleet);
+        fs::create_dir_all(&directory).map_err(failed("make", &directory))?;
+        let tables = write_tables(&directory, &results)?;
         names.extend(tables.into_iter().map(|name| format!("{fleet}/{name}")));
     }
     let mut file = |name: &str, content: &dyn Fn(&mut dyn Write) -> io::Result<()>| {
         names.push(name.to_owned());
-        write_whole(&folder.join(name), content)
+        write_whole(&directory.join(name), content)
     };
     file("runs.csv", &|out| runs_csv(results, out))?;
     file("points.csv", &|out| points_csv(results, out))?;
@@ -223,9 +292,9 @@ fn write_tables(folder: &Path, results: &Results) -> Result<Vec<String>, StoreEr
         return Ok(names);
     }
     for table in PART_TABLES {
-        file(table.0, &|out| parts_csv(results, table, out))?;
+        file(table.file, &|out| parts_csv(results, table, out))?;
     }
-    let latency = folder.join("latency");
+    let latency = directory.join("latency");
     fs::create_dir_all(&latency).map_err(failed("make", &latency))?;
     let tags: Vec<String> = results
         .points
@@ -245,7 +314,7 @@ fn write_tables(folder: &Path, results: &Results) -> Result<Vec<String>, StoreEr
     Ok(names)
 }
 
-/// The name of a policy in names of files and in tags: without spaces and the like.
+/// Makes a policy label safe for file names and histogram tags.
 fn tag(policy: &str) -> String {
     policy.replace(
         |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c),
@@ -253,23 +322,28 @@ fn tag(policy: &str) -> String {
     )
 }
 
-/// Name and cells of the column of an axis. Rates in one unit are numbers: the name then ends with the unit.
-fn axis(key: &str, texts: Vec<String>) -> (String, Vec<String>) {
+/// Builds the column of an axis. If all values are rates in the same unit, the cells are plain
+/// numbers and the unit is appended to the name.
+fn axis_column(key: &str, texts: Vec<String>) -> AxisColumn {
     let number = |text: &String| match parse_rate(text).ok()? {
         RawRate::Percent(percent) => Some(("_percent", percent.to_string())),
         RawRate::PerSecond(rate) => Some(("_per_s", rate.to_string())),
     };
     let rates: Option<(Vec<&str>, Vec<String>)> = texts.iter().map(number).collect();
     match rates {
-        Some((units, numbers)) if units.iter().all(|unit| *unit == units[0]) => {
-            (key.to_owned() + units[0], numbers)
-        }
-        _ => (key.to_owned(), texts),
+        Some((units, numbers)) if units.iter().all(|unit| *unit == units[0]) => AxisColumn {
+            name: key.to_owned() + units[0],
+            cells: numbers,
+        },
+        _ => AxisColumn {
+            name: key.to_owned(),
+            cells: texts,
+        },
     }
 }
 
-/// The axes that have columns: `seed` has one anyway.
-fn axes(results: &Results) -> Vec<(String, Vec<String>)> {
+/// Builds the columns of all axes except `seed`, which always has a column.
+fn axis_columns(results: &Results) -> Vec<AxisColumn> {
     let texts = |number: usize| {
         results
             .points
@@ -283,13 +357,15 @@ fn axes(results: &Results) -> Vec<(String, Vec<String>)> {
         .enumerate()
         .filter(|(_, key)| *key != "seed");
     columns
-        .map(|(number, key)| axis(key, texts(number)))
+        .map(|(number, key)| axis_column(key, texts(number)))
         .collect()
 }
 
+/// Returns the column names of a table: `start`, the axes, `keys`, and then each metric with each
+/// suffix in `parts`.
 fn header<'a>(
     start: &'a [Key],
-    axes: &'a [(String, Vec<String>)],
+    axes: &'a [AxisColumn],
     keys: &'a [Key],
     metrics: impl Iterator<Item = &'static Metric> + 'a,
     parts: &'a [Key],
@@ -300,13 +376,13 @@ fn header<'a>(
             .iter()
             .map(|part| format!("{}{}", metric.name, part.name))
     });
-    let axes = axes.iter().map(|(name, _)| name.clone());
+    let axes = axes.iter().map(|axis| axis.name.clone());
     names(start).chain(axes).chain(names(keys)).chain(columns)
 }
 
-/// What begins the rows of a point.
-fn start(number: usize, axes: &[(String, Vec<String>)], point: &Point) -> Vec<String> {
-    let axes = axes.iter().map(|(_, cells)| cells[number].clone());
+/// Returns the first cells of a point's rows, which identify the point.
+fn point_cells(number: usize, axes: &[AxisColumn], point: &Point) -> Vec<String> {
+    let axes = axes.iter().map(|axis| axis.cells[number].clone());
     let Scenario { name, seed, .. } = &*point.scenario;
     let keys = [
         name.clone(),
@@ -321,9 +397,9 @@ fn start(number: usize, axes: &[(String, Vec<String>)], point: &Point) -> Vec<St
         .collect()
 }
 
-/// Every metric, a row a run.
+/// Writes `runs.csv`: one row per run, with all metrics.
 pub fn runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axes(results));
+    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
     csv.write_record(header(
         &[POINT_KEY],
         &axes,
@@ -332,7 +408,7 @@ pub fn runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         &POINT_PARTS[..1],
     ))?;
     for (number, point) in results.points.iter().enumerate() {
-        let start = start(number, &axes, point);
+        let start = point_cells(number, &axes, point);
         let verdict = point.verdict_word();
         for Run {
             replication,
@@ -340,26 +416,26 @@ pub fn runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             ..
         } in &point.runs
         {
-            let figures = outcome.as_ref().ok();
-            let known = |text: String| figures.map_or_else(String::new, |_| text);
+            let metrics = outcome.as_ref().ok();
+            let if_succeeded = |text: String| metrics.map_or_else(String::new, |_| text);
             let keys = [
                 replication.to_string(),
-                if figures.is_some() { "ok" } else { "failed" }.to_owned(),
+                if metrics.is_some() { "ok" } else { "failed" }.to_owned(),
                 outcome.as_ref().err().cloned().unwrap_or_default(),
-                known(seconds(point.scenario.warmup_ns).to_string()),
+                if_succeeded(seconds(point.scenario.warmup_ns).to_string()),
                 verdict.clone(),
-                known((point.is_settled == Some(false)).to_string()),
+                if_succeeded((point.is_settled == Some(false)).to_string()),
             ];
-            let values = (0..METRICS.len()).map(|i| cell(figures.and_then(|f| f.metrics[i])));
+            let values = (0..METRICS.len()).map(|i| cell(metrics.and_then(|f| f.metrics[i])));
             csv.write_record(start.iter().cloned().chain(keys).chain(values))?;
         }
     }
     csv.flush()
 }
 
-/// Means with their intervals, a row a point.
+/// Writes `points.csv`: one row per point, with means and confidence intervals.
 pub fn points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axes(results));
+    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
     let metrics = results.reported();
     let columns = metrics.iter().copied();
     csv.write_record(header(
@@ -375,15 +451,15 @@ pub fn points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         let values = metrics
             .iter()
             .flat_map(|m| interval_cells(point.estimate(*m).as_ref()));
-        let start = start(number, &axes, point).into_iter();
+        let start = point_cells(number, &axes, point).into_iter();
         csv.write_record(start.chain(counts).chain([verdict]).chain(values))?;
     }
     csv.flush()
 }
 
-/// Differences to the baseline, a row a point that has one.
+/// Writes `paired.csv`: one row per point that has a baseline, with the paired differences.
 fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axes(results));
+    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
     let metrics = results.reported();
     let keys = [POINT_KEY, BASELINE_KEY];
     csv.write_record(header(
@@ -408,7 +484,7 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
         };
         let pairs = finished(point).intersection(&finished(baseline)).count();
         let start = [number.to_string(), other.to_string()].into_iter();
-        let start = start.chain(axes.iter().map(|(_, cells)| cells[number].clone()));
+        let start = start.chain(axes.iter().map(|axis| axis.cells[number].clone()));
         let values = metrics.iter().flat_map(|metric| {
             let difference = point.difference(baseline, metric);
             let [mean, low, high] = interval_cells(difference.as_ref().map(|d| &d.interval));
@@ -416,7 +492,7 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 mean,
                 low,
                 high,
-                cell(difference.and_then(|found| found.variance_reduction)),
+                cell(difference.and_then(|difference| difference.variance_reduction)),
             ]
         });
         csv.write_record(
@@ -429,7 +505,9 @@ fn paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
 }
 
 fn parts_csv(results: &Results, table: PartTable, out: &mut dyn Write) -> io::Result<()> {
-    let (_, columns, parts) = table;
+    let PartTable {
+        columns, row_count, ..
+    } = table;
     let mut csv = csv::Writer::from_writer(out);
     let keys = PART_KEYS.iter().map(|key| key.name);
     csv.write_record(keys.chain(columns.iter().map(|column| column.name)))?;
@@ -439,7 +517,7 @@ fn parts_csv(results: &Results, table: PartTable, out: &mut dyn Write) -> io::Re
         .flat_map(|p| p.details().map(move |run| (p, run)))
     {
         let keys = [point.policy.clone(), run.replication.to_string()];
-        for part in 0..parts(run) {
+        for part in 0..row_count(run) {
             let values = columns
                 .iter()
                 .map(|column| cell((column.get)(&point.scenario, run, part)));
@@ -449,13 +527,13 @@ fn parts_csv(results: &Results, table: PartTable, out: &mut dyn Write) -> io::Re
     csv.flush()
 }
 
-/// Writes the latencies of a run [ns] as an `HdrHistogram` interval log. Its one interval is the measurement window, in
-/// simulated time.
+/// Writes the latencies of a run, in nanoseconds, as an `HdrHistogram` interval log. Its only
+/// interval is the measurement window, in simulated time.
 fn write_latencies(point: &Point, run: &RunResult, mut out: &mut dyn Write) -> io::Result<()> {
     let mut serializer = V2DeflateSerializer::new();
     let mut log = IntervalLogWriterBuilder::new()
         .add_comment("[Histogram log format version 1.3]")
-        // Readers take the start of the clock from this line.
+        // Readers of the log take the start of the clock from this line.
         .add_comment("[StartTime: 0.000 (seconds since epoch), simulated time]")
         .add_comment(
             "[Latency of measured requests in ns, as in runs.csv; the interval's maximum in ms]",
@@ -473,6 +551,7 @@ fn write_latencies(point: &Point, run: &RunResult, mut out: &mut dyn Write) -> i
     written.map_err(|error| io::Error::other(format!("{error:?}")))
 }
 
+/// Returns the cells for the mean and for the lower and upper bounds of a confidence interval.
 fn interval_cells(interval: Option<&Interval>) -> [String; 3] {
     let mean = interval.map(|interval| interval.mean);
     [
@@ -483,7 +562,7 @@ fn interval_cells(interval: Option<&Interval>) -> [String; 3] {
     .map(cell)
 }
 
-/// The shortest text that reads back as the same number; nothing for an unknown one.
+/// Formats a number as the shortest text that parses back to it. An unknown value is empty.
 fn cell(value: Option<f64>) -> String {
     value
         .filter(|value| value.is_finite())
@@ -497,18 +576,18 @@ mod tests {
 
     use super::*;
 
-    /// As when a batch system starts shards at the same moment.
+    /// This happens when a batch system starts several shards at the same moment.
     #[test]
-    fn a_new_folder_is_opened_by_many_at_once() {
+    fn many_threads_can_open_a_new_directory_concurrently() {
         const OPENERS: usize = 8;
-        let room = tempfile::tempdir().expect("a folder");
+        let parent = tempfile::tempdir().expect("a folder");
         let (plan, start) = (Plan::default(), Barrier::new(OPENERS));
         thread::scope(|scope| {
             for _ in 0..OPENERS {
                 scope.spawn(|| {
                     for round in 0..100 {
                         start.wait();
-                        open(&room.path().join(round.to_string()), &plan).expect("ours");
+                        open(&parent.path().join(round.to_string()), &plan).expect("ours");
                     }
                 });
             }
@@ -524,11 +603,9 @@ mod tests {
             (&["20ms", "1s"], "", "20ms 1s"),
             (&["10", "0"], "", "10 0"),
         ] {
-            let (name, found) = axis("a.b", values.iter().map(ToString::to_string).collect());
-            assert_eq!(
-                (name, found.join(" ")),
-                (format!("a.b{suffix}"), cells.to_owned())
-            );
+            let column = axis_column("a.b", values.iter().map(ToString::to_string).collect());
+            assert_eq!(column.name, format!("a.b{suffix}"));
+            assert_eq!(column.cells.join(" "), cells);
         }
     }
 }

@@ -26,7 +26,7 @@ pub struct Grid {
     requests: u64,
 }
 
-/// The values of each axis that the command line leaves out.
+/// The values of the axes that the command line does not set.
 pub struct Defaults {
     pub servers: &'static [u32],
     pub nodes: &'static [u32],
@@ -35,7 +35,8 @@ pub struct Defaults {
 }
 
 impl Grid {
-    /// All combinations. Threads vary fastest, so runs that a speedup compares are close in time.
+    /// Returns all combinations. Threads vary fastest, so the runs that a speedup compares are
+    /// close in time.
     ///
     /// # Errors
     /// One of the cells cannot be simulated.
@@ -66,7 +67,7 @@ impl Grid {
 }
 
 impl Defaults {
-    /// The command-line options that select these values, for help texts.
+    /// Formats the command-line options that select these values, for help texts.
     pub fn options(&self) -> String {
         let list = |values: &[u32]| {
             values
@@ -85,7 +86,7 @@ impl Defaults {
     }
 }
 
-/// The values of an axis, without duplicates.
+/// Returns the given values of an axis, or else its defaults, without duplicates.
 fn axis<T: Copy + PartialEq>(given: &[T], default: &[T]) -> Vec<T> {
     unique(
         if given.is_empty() { default } else { given }

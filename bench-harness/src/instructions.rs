@@ -1,8 +1,8 @@
 //! `bench-harness instructions`: fails when a request needs more instructions than recorded.
 //!
-//! Instructions, because time on a shared machine varies by more than a change of 5 %. They depend on
-//! compiler and target, so both are recorded: another compiler may differ by 15 %, and on another
-//! target there is nothing to compare.
+//! It counts instructions because the time on a shared machine varies by more than the 5% that it
+//! should detect. The count depends on the compiler and the target, so both are recorded. On
+//! another target the check is skipped.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -15,12 +15,16 @@ use crate::measure::Cell;
 
 const COMPILER: &str = env!("LBSIM_RUSTC");
 const TARGET: &str = env!("LBSIM_TARGET");
-/// Exit code for "skipped", as test runners know it.
+/// The exit code that test runners interpret as "skipped".
 const SKIPPED: u8 = 77;
+/// The allowed increase in instructions with the recorded compiler.
+const MAX_INCREASE_PERCENT: f64 = 5.0;
+/// The allowed increase with a different compiler, which generates different code.
+const MAX_INCREASE_OTHER_COMPILER_PERCENT: f64 = 15.0;
 
 #[derive(Debug, Args)]
 pub struct InstructionsArgs {
-    /// The recorded instructions
+    /// CSV file with the recorded instruction counts
     #[arg(
         long,
         value_name = "FILE",
@@ -32,7 +36,7 @@ pub struct InstructionsArgs {
     record: bool,
 }
 
-/// A row of the record. Sizes are added there by hand.
+/// A row of `instructions.csv`. To check another configuration, add a row by hand.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Record {
     servers: u32,
@@ -44,6 +48,7 @@ struct Record {
     target: String,
 }
 
+/// Runs `bench-harness instructions`.
 pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
     let file = args.against.display();
     let reader =
@@ -73,17 +78,17 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
         };
         let count = cell.count_instructions_per_request()?;
         let change = 100.0 * (count / record.instructions_per_request - 1.0);
-        let change_max = if record.compiler == COMPILER {
-            5.0
+        let max_change = if record.compiler == COMPILER {
+            MAX_INCREASE_PERCENT
         } else {
-            15.0
+            MAX_INCREASE_OTHER_COMPILER_PERCENT
         };
-        // A record that is not a number fails too.
-        let holds = change <= change_max;
-        has_risen |= !holds;
+        // The comparison is false for NaN, so an invalid record fails too.
+        let is_within_limit = change <= max_change;
+        has_risen |= !is_within_limit;
         println!(
             "{servers} servers, {nodes} load balancers, {}{}: {count:.1} instructions per request, \
-             {change:+.2} % (at most {change_max:+} %){}",
+             {change:+.2} % (at most {max_change:+} %){}",
             record.policy,
             if general {
                 ", general request loop"
@@ -91,9 +96,9 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
                 ""
             },
             match change {
-                _ if !holds => ": TOO MANY",
-                // Otherwise the old record would allow a later rise.
-                _ if change < -change_max => ": record it again",
+                _ if !is_within_limit => ": TOO MANY",
+                // A stale record would hide a later increase.
+                _ if change < -max_change => ": record it again",
                 _ => "",
             },
         );

@@ -1,12 +1,12 @@
-//! Finished runs in a folder of results, from which the same command goes on after any interruption.
+//! An append-only log of finished runs, from which an interrupted command resumes.
 //!
-//! Each process appends lines to a file of its own: so any number of them may share a folder, and one that is killed loses
-//! only the run that it was simulating. A line is a JSON list of a key, a checksum of the value, and the value. One that is broken
-//! is left out.
+//! Each process appends to its own file. Any number of processes can therefore share a results
+//! directory, and a process that is killed loses only the runs in progress. Each line is a JSON
+//! array of a key, a checksum of the value, and the value. Readers skip damaged lines.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "what is written is flushed from time to time"
+    reason = "the journal is flushed at wall-clock intervals"
 )]
 
 use std::fs::{self, File};
@@ -17,33 +17,34 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use crate::digest::digest;
 use crate::error::{StoreError, failed};
 use crate::files::new_file;
-use crate::sweep::identity::digest;
 
-/// Folder with a file for each process.
+/// The subdirectory of a results directory that holds the journal files, one per process.
 pub const JOURNAL: &str = "journal";
-/// A loss of power costs the runs of this time.
-const FLUSHED_AFTER: Duration = Duration::from_secs(1);
+/// An append syncs the file to disk if the previous sync is older than this.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The file of this process.
+/// The journal file of this process. It can be shared between threads.
 pub struct Journal {
     path: PathBuf,
-    /// With the time when it was flushed.
+    /// The file, and the time of its last sync to disk.
     file: Mutex<(File, Instant)>,
 }
 
 impl Journal {
-    pub fn begin(folder: &Path) -> Result<Self, StoreError> {
-        let journal = folder.join(JOURNAL);
-        let begun = fs::create_dir_all(&journal)
+    /// Creates a new journal file in a results directory.
+    pub fn begin(directory: &Path) -> Result<Self, StoreError> {
+        let journal = directory.join(JOURNAL);
+        let created = fs::create_dir_all(&journal)
             .and_then(|()| new_file().prefix("").suffix(".jsonl").tempfile_in(&journal));
-        let (file, path) = begun
+        let (file, path) = created
             .and_then(|file| file.keep().map_err(|error| error.error))
             .map_err(failed("write", &journal))?;
-        // `tempfile` makes it absolute, and users know the folder by the name that they gave.
+        // `tempfile` returns an absolute path, but messages should use the path that the user gave.
         let path = journal.join(path.file_name().unwrap_or_default());
-        // The lock shows others that this process goes on.
+        // The lock tells other processes that this file is still in use.
         let _ = file.try_lock();
         Ok(Self {
             path,
@@ -51,31 +52,31 @@ impl Journal {
         })
     }
 
-    /// Keys have no quotes.
+    /// Appends one entry. The key is not escaped, so it must not contain quotes.
     pub fn append(&self, key: &str, value: &impl Serialize) -> Result<(), StoreError> {
-        let value = serde_json::to_string(value).expect("texts and numbers");
+        let value = serde_json::to_string(value).expect("journal entries are serializable");
         let line = format!("[\"{key}\",\"{}\",{value}]\n", digest(value.as_bytes()));
-        let (file, flushed) = &mut *self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        let (file, last_sync) = &mut *self.file.lock().unwrap_or_else(PoisonError::into_inner);
         let mut append = || {
             file.write_all(line.as_bytes())?;
-            if flushed.elapsed() > FLUSHED_AFTER {
+            if last_sync.elapsed() > SYNC_INTERVAL {
                 file.sync_data()?;
-                *flushed = Instant::now();
+                *last_sync = Instant::now();
             }
             Ok(())
         };
         append().map_err(failed("write", &self.path))
     }
 
-    /// Makes sure that all lines survive a loss of power.
+    /// Syncs the file to disk, so that all entries survive a power failure.
     pub fn flush(&self) -> Result<(), StoreError> {
         let (file, _) = &*self.file.lock().unwrap_or_else(PoisonError::into_inner);
         file.sync_all().map_err(failed("write", &self.path))
     }
 }
 
-/// Calls `each` with the key and the JSON of each line of a journal.
-pub fn read(path: &Path, mut each: impl FnMut(&str, &str)) -> Result<(), StoreError> {
+/// Calls `visit` with the key and the JSON value of each intact line of a journal file.
+pub fn read(path: &Path, mut visit: impl FnMut(&str, &str)) -> Result<(), StoreError> {
     let mut lines = BufReader::new(File::open(path).map_err(failed("read", path))?);
     let mut line = Vec::new();
     while lines
@@ -90,7 +91,7 @@ pub fn read(path: &Path, mut each: impl FnMut(&str, &str)) -> Result<(), StoreEr
         if let Some((key, (checksum, value))) = parts
             && digest(value.as_bytes()) == checksum
         {
-            each(key, value);
+            visit(key, value);
         }
         line.clear();
     }

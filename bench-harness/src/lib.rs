@@ -1,17 +1,32 @@
-//! Runs lbsim's simulations: scenarios, sweeps, films, known results, speed.
+//! The job runner that every lbsim command uses, and the benchmark harness.
+//!
+//! `sim-core` simulates one run. This crate decides which runs are needed, executes them in
+//! parallel and stores their results:
+//!
+//! 1. [`sweep::plan`] turns a scenario or a sweep file into a plan: a list of points, and the runs
+//!    that they need.
+//! 2. [`simulate`] executes the runs that have no result yet, on the threads of an
+//!    [`execute::Executor`].
+//! 3. [`journal`] records each finished run, so that an interrupted command can resume.
+//! 4. [`runs`] assembles the results, and [`results_dir`] writes them as CSV files.
+//!
+//! [`animation`] streams the state of a run to the web page. [`validate`] compares the simulator
+//! with known results. The `bench-harness` binary and the Criterion benchmarks measure the speed of
+//! the engine on the scenario in [`bench_workload`].
 
-pub mod error; // why something could not be simulated, read or written
-pub mod execute; // simulations on several threads
-pub mod files; // on the disk or inside the program
-pub mod film; // what servers do over time, to be played
-pub mod fleet; // the workload on which speed is measured
-pub mod folder; // tables and what made them
-pub mod journal; // finished runs, in a folder
-pub mod json; // the same for programs
-pub mod memory; // how much memory there is
-pub mod runs; // all that are known
-pub mod shortage; // ends a run that would fill it
-pub mod simulate; // makes those that are missing
-pub mod sweep; // what to simulate
+pub mod digest;
+pub mod error;
+pub mod execute;
+pub mod files;
+pub mod film;
+pub mod fleet;
+pub mod folder;
+pub mod journal;
+pub mod json;
+pub mod memory;
+pub mod runs;
+pub mod shortage;
+pub mod simulate;
+pub mod sweep;
 pub mod validate;
-pub mod warmup; // finds the warm-up of a scenario by a pilot run // compares known results with the simulator
+pub mod warmup;

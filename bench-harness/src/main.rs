@@ -1,10 +1,10 @@
-//! `bench-harness`: how fast the engine is, and how its cost grows with the fleet.
+//! The `bench-harness` binary: measures the speed of the engine and how it scales with the fleet.
 
-mod grid; // servers x load balancers x policies x threads
+mod grid;
 mod instructions;
-mod measure; // time, memory and instructions of one run
-mod scale; // scalability curves: repeats, speedups, resuming
-mod speed; // one raw measurement per cell // the check: a request must not need more instructions than recorded
+mod measure;
+mod scale;
+mod speed;
 
 use std::process::ExitCode;
 
@@ -22,18 +22,19 @@ enum Command {
     Instructions(instructions::InstructionsArgs),
 }
 
+/// Any error that ends a command.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> ExitCode {
     if cfg!(debug_assertions) {
         eprintln!("warning: this build is not optimized; use cargo run --release -p bench-harness");
     }
-    let done: Result<ExitCode, Failure> = match Command::parse() {
+    let result: Result<ExitCode, Failure> = match Command::parse() {
         Command::Scale(args) => scale::run(&args),
         Command::Speed(args) => speed::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Instructions(args) => instructions::run(&args),
     };
-    done.unwrap_or_else(|error| {
+    result.unwrap_or_else(|error| {
         eprintln!("error: {error}");
         ExitCode::from(2)
     })

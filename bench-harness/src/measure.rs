@@ -29,9 +29,11 @@ pub struct Cell {
     pub nodes: u32,
     pub policy: String,
     pub threads: u32,
-    /// Requests may wait for a server, so load balancers use the general request loop.
+    /// Whether requests may wait for a server, which makes load balancers use the general request
+    /// loop.
     pub general: bool,
-    /// The approximate number of requests. Large fleets get more: see [`fleet::benchmark`].
+    /// The approximate number of requests. Large fleets get more: see
+    /// [`bench_workload::benchmark`].
     pub requests: u64,
 }
 
@@ -52,14 +54,14 @@ pub struct Measurement {
 }
 
 impl Measurement {
-    /// The wall time of the run, including its setup, in seconds.
+    /// Returns the wall time of the run, including its setup, in seconds.
     pub fn wall_s(&self) -> f64 {
         self.setup_ms / 1e3 + self.ns_per_request * self.requests as f64 / 1e9
     }
 }
 
 impl Cell {
-    /// The scenario that the cell simulates.
+    /// Returns the scenario that the cell simulates.
     ///
     /// # Errors
     /// The policy does not exist, or it cannot run on this fleet.
@@ -141,7 +143,7 @@ impl Cell {
     /// Counts instructions with valgrind. The result is the difference between a long and a short
     /// run, so it excludes process start and setup.
     pub fn count_instructions_per_request(&self) -> Result<f64, Failure> {
-        let short = 100_000.max(fleet::REQUESTS_PER_SERVER_MIN * u64::from(self.servers));
+        let short = 100_000.max(fleet::MIN_REQUESTS_PER_SERVER * u64::from(self.servers));
         let count = |requests| {
             let mut valgrind = Command::new("valgrind");
             valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
@@ -157,8 +159,10 @@ impl Cell {
             let count = count.ok_or_else(|| format!("callgrind counted nothing: {messages}"))?;
             Ok::<_, Failure>((count.trim().parse::<u64>()?, run.requests))
         };
-        let ((few, first), (many, second)) = (count(short)?, count(3 * short)?);
-        Ok((many - few) as f64 / (second - first) as f64)
+        let (short_instructions, short_requests) = count(short)?;
+        let (long_instructions, long_requests) = count(3 * short)?;
+        Ok((long_instructions - short_instructions) as f64
+            / (long_requests - short_requests) as f64)
     }
 
     /// Appends the arguments for this cell to a command that starts this binary, and runs it.

@@ -1,30 +1,33 @@
-//! How much memory there is: that of the machine, of the control group, or what `ulimit -v` leaves. Known on Linux only.
+//! Finds out how much memory this process may use. Works on Linux only.
+//!
+//! The limit is the lowest of the machine's memory, the cgroup limits and half of `ulimit -v`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// A snapshot of the memory that is available to this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// The machine's memory, or a lower limit of the process [bytes].
+    /// The memory of the machine, or the limit of the process if that is lower.
     pub total_bytes: u64,
-    /// Of that, what is not in use [bytes].
+    /// The part of `total_bytes` that is not in use.
     pub free_bytes: u64,
 }
 
 impl Memory {
-    /// What there is now; `None` where the system does not tell.
+    /// Returns the current values, or `None` if the system does not provide them.
     pub fn now() -> Option<Self> {
-        Self::below(Path::new("/"))
+        Self::read_from(Path::new("/"))
     }
 
-    /// The same as [`Memory::now`], with `root` in place of `/`.
-    fn below(root: &Path) -> Option<Self> {
+    /// Reads the values from the `proc` and `sys` directories below `root`, which tests replace.
+    fn read_from(root: &Path) -> Option<Self> {
         let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
         let mut memory = Self {
             total_bytes: line_bytes(&text, "MemTotal:")?,
             free_bytes: line_bytes(&text, "MemAvailable:").or(line_bytes(&text, "MemFree:"))?,
         };
-        let first = |group: &Path, names: [&str; 2]| {
+        let read_first = |group: &Path, names: [&str; 2]| {
             names.iter().find_map(|name| {
                 fs::read_to_string(group.join(name))
                     .ok()?
@@ -33,26 +36,28 @@ impl Memory {
                     .ok()
             })
         };
-        for group in groups(root) {
-            if let Some(limit) = first(&group, ["memory.max", "memory.limit_in_bytes"]) {
-                let used = first(&group, ["memory.current", "memory.usage_in_bytes"]).unwrap_or(0);
+        for group in cgroups(root) {
+            if let Some(limit) = read_first(&group, ["memory.max", "memory.limit_in_bytes"]) {
+                let used =
+                    read_first(&group, ["memory.current", "memory.usage_in_bytes"]).unwrap_or(0);
                 memory.limit(limit, used.saturating_sub(cached_bytes(&group)));
             }
         }
-        if let Some(limit) = address_space(root) {
-            // A list that grows reserves up to twice what it holds.
+        if let Some(limit) = address_space_limit(root) {
+            // A growing vector reserves up to twice the memory that it uses.
             memory.limit(limit / 2, status_bytes(root, "VmRSS:").unwrap_or(0));
         }
         Some(memory)
     }
 
+    /// Applies a limit of `bytes`, of which `used_bytes` are in use.
     fn limit(&mut self, bytes: u64, used_bytes: u64) {
         self.total_bytes = self.total_bytes.min(bytes);
         self.free_bytes = self.free_bytes.min(bytes.saturating_sub(used_bytes));
     }
 }
 
-/// Parts of files that a control group holds, and gives back when memory is needed [bytes].
+/// Returns the size of a cgroup's page cache, which the kernel reclaims when memory is needed.
 fn cached_bytes(group: &Path) -> u64 {
     let text = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
     let is_cache = |name| ["inactive_file", "active_file"].contains(&name);
@@ -63,8 +68,8 @@ fn cached_bytes(group: &Path) -> u64 {
         .sum()
 }
 
-/// Most that the process may reserve, as `ulimit -v` sets it [bytes]; `None`: no limit.
-fn address_space(root: &Path) -> Option<u64> {
+/// Returns the limit that `ulimit -v` sets, in bytes, or `None` if there is none.
+fn address_space_limit(root: &Path) -> Option<u64> {
     let text = fs::read_to_string(root.join("proc/self/limits")).ok()?;
     let line = text
         .lines()
@@ -72,30 +77,33 @@ fn address_space(root: &Path) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// A number of KiB in a line of `/proc/meminfo` or `/proc/self/status`, in bytes.
+/// Parses the named line of `/proc/meminfo` or `/proc/self/status`, and converts KiB to bytes.
 fn line_bytes(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1_024)
 }
 
-/// The control groups of this process, innermost first. Each may have a limit. In a container only the root may exist.
-fn groups(root: &Path) -> Vec<PathBuf> {
+/// Returns the directories of the cgroups of this process, innermost first. Each may set a limit.
+/// In a container, only the root directory may exist.
+fn cgroups(root: &Path) -> Vec<PathBuf> {
     let text = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let mut groups = Vec::new();
+    let mut cgroups = Vec::new();
     for line in text.lines() {
-        let [_, kinds, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else {
+        let [_, controllers, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else {
             continue;
         };
-        let folder = match kinds {
+        let mount = match controllers {
             "" => root.join("sys/fs/cgroup"),
-            _ if kinds.split(',').any(|kind| kind == "memory") => root.join("sys/fs/cgroup/memory"),
+            _ if controllers.split(',').any(|kind| kind == "memory") => {
+                root.join("sys/fs/cgroup/memory")
+            }
             _ => continue,
         };
-        let around = Path::new(path.trim_start_matches('/')).ancestors();
-        groups.extend(around.map(|group| folder.join(group)));
+        let ancestors = Path::new(path.trim_start_matches('/')).ancestors();
+        cgroups.extend(ancestors.map(|group| mount.join(group)));
     }
-    groups
+    cgroups
 }
 
 fn status_bytes(root: &Path, name: &str) -> Option<u64> {
@@ -105,12 +113,12 @@ fn status_bytes(root: &Path, name: &str) -> Option<u64> {
     )
 }
 
-/// The most memory this process has ever held [bytes]; `None` where the system does not tell.
+/// Returns the peak resident memory of this process, or `None` if the system does not provide it.
 pub fn peak_bytes() -> Option<u64> {
     status_bytes(Path::new("/"), "VmHWM:")
 }
 
-/// The memory that this process holds [bytes].
+/// Returns the resident memory of this process, or `None` if the system does not provide it.
 pub fn used_bytes() -> Option<u64> {
     status_bytes(Path::new("/"), "VmRSS:")
 }
@@ -120,11 +128,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_what_is_stated() {
+    fn the_lowest_limit_applies() {
         let cases: toml::Table = include_str!("memory.toml").parse().expect("TOML");
         for (name, case) in &cases {
             let root = tempfile::tempdir().expect("a folder");
-            assert_eq!(Memory::below(root.path()), None);
+            assert_eq!(Memory::read_from(root.path()), None);
             let meminfo = "MemTotal:  8388608 kB\nMemFree: 10 kB\nMemAvailable:  4194304 kB\n";
             let files = case.as_table().expect("a table").iter();
             let files = files.filter_map(|(path, text)| Some((&**path, text.as_str()?)));
@@ -133,7 +141,7 @@ mod tests {
                 fs::create_dir_all(path.parent().expect("below the root")).expect("a folder");
                 fs::write(path, text).expect("a file");
             }
-            let memory = Memory::below(root.path()).expect("memory");
+            let memory = Memory::read_from(root.path()).expect("memory");
             let gib = [memory.total_bytes, memory.free_bytes].map(|bytes| bytes >> 30);
             assert_eq!(
                 case["gib"],

@@ -1,4 +1,4 @@
-//! The runs of a plan that are known: made by this process, or read from journals.
+//! Collects the finished runs of a plan, from this process and from journals.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,73 +14,92 @@ use crate::error::StoreError;
 use crate::files::list;
 use crate::journal::{JOURNAL, read};
 use crate::sweep::file::POLICY;
-use crate::sweep::plan::{Plan, PlannedPoint, Subject};
+use crate::sweep::grid::PlannedPoint;
+use crate::sweep::plan::{Plan, Subject};
 use crate::warmup::WarmUp;
 
-/// Stands for the replication in the key of a pilot run.
+/// Replaces the replication number in the journal key of a pilot run.
 const PILOT: &str = "pilot";
 
-/// Number of a subject, and of a replication.
-pub type RunId = (u32, u32);
+/// Identifies a run within its plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RunId {
+    /// The index of the run spec.
+    pub spec: u32,
+    /// The number of the replication, from 0.
+    pub replication: u32,
+}
 
+/// The runs of a plan that have finished so far.
 #[derive(Clone, Debug, Default)]
 pub struct Runs {
+    /// The finished runs, including those that ended with an error.
     pub known: BTreeMap<RunId, Run>,
-    /// The warm-up of each subject that has to be found, or why it was not.
+    /// The outcome of each pilot run, by the index of its run spec.
     pub warmups: BTreeMap<u32, Result<WarmUp, String>>,
+    /// The total cost of the runs that were executed or read from journals.
     pub effort: Effort,
+    /// The number of runs that came from a journal or from the run cache.
     pub reused: u64,
-    /// The work ended before all runs were made.
+    /// Whether a stop request ended the work before all runs had finished.
     pub is_stopped: bool,
-    /// Journals without a run of the plan.
+    /// The journal files that contributed no run to this plan.
     pub foreign: Vec<PathBuf>,
 }
 
-/// What runs took on the machine. Nothing depends on it.
+/// The cost of executing runs. It is reported in the manifest and affects no result.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Effort {
+    /// The sum of the wall-clock times of the runs, in seconds.
     pub wall_s: f64,
+    /// The number of simulated requests.
     pub requests: u64,
 }
 
+/// A finished run as a journal stores it.
 #[derive(Serialize, Deserialize)]
-struct Entry {
+pub(crate) struct Entry {
     outcome: Result<Figures, String>,
     effort: Effort,
-    /// In the format of `postcard`, as text.
+    /// The full result, serialized with `postcard` and encoded in Base64.
     details: Option<String>,
 }
 
 impl Runs {
-    /// Reads the runs of a plan from folders of results. `is_wanted` selects them.
+    /// Reads the runs for which `is_wanted` returns true from the journals in results directories.
+    ///
+    /// # Errors
+    /// A journal cannot be read, or two journals have different results for the same run.
     pub fn read(
         plan: &Plan,
-        folders: &[&Path],
+        directories: &[&Path],
         is_wanted: impl Fn(RunId) -> bool,
     ) -> Result<Self, StoreError> {
         let numbered = || (0..).zip(&plan.subjects);
-        let subjects: BTreeMap<&str, u32> = numbered().map(|(n, s)| (&s.id[..], n)).collect();
+        let specs: BTreeMap<&str, u32> = numbered().map(|(n, s)| (&s.id[..], n)).collect();
         let pilots: BTreeMap<&str, u32> =
             numbered().map(|(n, s)| (&s.scenario_id[..], n)).collect();
         let mut runs = Self::default();
-        let mut differing = None;
-        for folder in folders {
-            for path in list(&folder.join(JOURNAL))? {
+        let mut conflict = None;
+        for directory in directories {
+            for path in list(&directory.join(JOURNAL))? {
                 let before = runs.known.len();
                 read(&path, |key, value| {
                     let Some((id, replication)) = key.rsplit_once('-') else {
                         return;
                     };
                     if replication == PILOT {
-                        let found = pilots.get(id).zip(serde_json::from_str(value).ok());
+                        let warmup = pilots.get(id).zip(serde_json::from_str(value).ok());
                         runs.warmups
-                            .extend(found.map(|(number, found)| (*number, Ok(found))));
-                    } else if let Some(id) = subjects.get(id).copied().zip(replication.parse().ok())
+                            .extend(warmup.map(|(spec, warmup)| (*spec, Ok(warmup))));
+                    } else if let Some((&spec, replication)) =
+                        specs.get(id).zip(replication.parse().ok())
+                        && let id = (RunId { spec, replication })
                         && is_wanted(id)
                         && let Ok(entry) = serde_json::from_str::<Entry>(value)
                         && !runs.add(id, entry)
                     {
-                        differing = Some((key.to_owned(), path.clone()));
+                        conflict = Some((key.to_owned(), path.clone()));
                     }
                 })?;
                 if runs.known.len() == before {
@@ -88,7 +107,7 @@ impl Runs {
                 }
             }
         }
-        if let Some((key, path)) = differing {
+        if let Some((key, path)) = conflict {
             return Err(StoreError::Refused(format!(
                 "two results of the run {key} differ, one of them in `{}`. The same scenario and seed must give the same \
                  bytes, so one was made by another build or is damaged: find out which, and remove its file",
@@ -99,29 +118,24 @@ impl Runs {
         Ok(runs)
     }
 
-    /// The runs as a line of text, for [`Self::add_line`] of another program with the same plan.
-    pub(crate) fn line(&self, plan: &Plan, is_wanted: impl Fn(RunId) -> bool) -> String {
+    /// Serializes runs as one line, for [`Self::merge_line`] in another process with the same plan.
+    pub(crate) fn to_line(&self, is_wanted: impl Fn(RunId) -> bool) -> String {
         let entries = self
             .known
             .iter()
             .filter(|(id, _)| is_wanted(**id))
-            .map(|(id, run)| {
-                (
-                    id,
-                    entry(&plan.subjects[id.0 as usize], run, Effort::default()).1,
-                )
-            });
-        serde_json::to_string(&entries.collect::<Vec<_>>()).expect("numbers and texts")
+            .map(|(id, run)| (id, Entry::new(run, Effort::default())));
+        serde_json::to_string(&entries.collect::<Vec<_>>()).expect("runs are serializable")
     }
 
-    /// What is damaged stays missing.
-    pub(crate) fn add_line(&mut self, line: &str) {
+    /// Adds the runs of a line from [`Self::to_line`]. A damaged line adds nothing.
+    pub(crate) fn merge_line(&mut self, line: &str) {
         for (id, entry) in serde_json::from_str::<Vec<(RunId, Entry)>>(line).unwrap_or_default() {
             self.add(id, entry);
         }
     }
 
-    /// False if another result of the same run is known.
+    /// Adds a run unless it has already succeeded. Returns false if the two results differ.
     fn add(
         &mut self,
         id: RunId,
@@ -140,7 +154,7 @@ impl Runs {
             postcard::from_bytes(&bytes).ok().map(Arc::new)
         });
         let details = match details {
-            // A damaged run is made again.
+            // Skip a damaged entry, so that the run is executed again.
             Some(None) => return true,
             details => details.flatten(),
         };
@@ -148,7 +162,7 @@ impl Runs {
         self.known.insert(
             id,
             Run {
-                replication: id.1,
+                replication: id.replication,
                 outcome,
                 details,
             },
@@ -156,7 +170,7 @@ impl Runs {
         true
     }
 
-    /// All that was simulated. A point lacks the runs that are not known.
+    /// Assembles the results of all points. Runs that have not finished are omitted.
     pub fn results(&self, plan: &Plan) -> Results {
         let keys = || {
             plan.file
@@ -165,27 +179,30 @@ impl Runs {
                 .filter(|key| *key != POLICY)
         };
         let point = |point: &PlannedPoint| {
-            let subject = &plan.subjects[point.subject as usize];
+            let spec = &plan.subjects[point.spec as usize];
             let mut runs = Vec::new();
             plan.replications.each(|replication| {
-                let run = self.known.get(&(point.subject, replication));
+                let run = self.known.get(&RunId {
+                    spec: point.spec,
+                    replication,
+                });
                 runs.extend(run.cloned());
                 run
             });
             let coordinates = plan.file.coordinates(point.combination);
             let values = coordinates.filter(|(key, _)| *key != POLICY);
-            let found = self
+            let warmup = self
                 .warmups
-                .get(&point.subject)
-                .and_then(|found| found.as_ref().ok());
+                .get(&point.spec)
+                .and_then(|warmup| warmup.as_ref().ok());
             Point {
                 scenario: self
-                    .settled(subject)
-                    .unwrap_or_else(|_| Arc::clone(&subject.scenario)),
-                index: subject.policy,
+                    .settled(spec)
+                    .unwrap_or_else(|_| Arc::clone(&spec.scenario)),
+                index: spec.policy,
                 policy: point.label.clone(),
                 values: values.map(|(_, text)| text.to_owned()).collect(),
-                is_settled: found.map(|found| !found.too_short),
+                is_settled: warmup.map(|warmup| !warmup.too_short),
                 baseline: point.baseline.map(|number| number as usize),
                 runs,
             }
@@ -204,42 +221,41 @@ impl Runs {
         }
     }
 
-    /// The scenario of a subject with a warm-up that is long enough for all its policies, or why there is none.
-    pub fn settled(&self, subject: &Subject) -> Result<Arc<Scenario>, String> {
-        if subject.warmup_with.is_empty() {
-            return Ok(Arc::clone(&subject.scenario));
+    /// Returns the scenario of a run spec with its automatic warmup filled in. The warmup is the
+    /// longest that any of its policies needs. Fails if a pilot run failed or is missing.
+    pub fn settled(&self, spec: &Subject) -> Result<Arc<Scenario>, String> {
+        if spec.warmup_with.is_empty() {
+            return Ok(Arc::clone(&spec.scenario));
         }
         let mut warmup = WarmUp::default();
-        for other in &subject.warmup_with {
-            let found = self.warmups.get(other).cloned();
-            warmup = warmup.max(found.unwrap_or_else(|| Err("no pilot run".to_owned()))?);
+        for other in &spec.warmup_with {
+            let pilot = self.warmups.get(other).cloned();
+            warmup = warmup.max(pilot.unwrap_or_else(|| Err("no pilot run".to_owned()))?);
         }
-        Ok(Arc::new(warmup.applied_to(&subject.scenario)))
+        Ok(Arc::new(warmup.applied_to(&spec.scenario)))
     }
 
-    /// Errors of failed runs, and the points that need them.
+    /// Returns each failed run as the first point that needs it, its replication and its error.
     pub fn failures<'r>(
         &'r self,
         plan: &'r Plan,
     ) -> impl Iterator<Item = (&'r PlannedPoint, u32, &'r str)> {
-        self.known
-            .iter()
-            .filter_map(|((subject, replication), run)| {
-                let point = &plan.points[plan.subjects[*subject as usize].point];
-                run.outcome
-                    .as_ref()
-                    .err()
-                    .map(|error| (point, *replication, error.as_str()))
-            })
+        self.known.iter().filter_map(|(id, run)| {
+            let point = &plan.points[plan.subjects[id.spec as usize].point];
+            let error = run.outcome.as_ref().err()?;
+            Some((point, id.replication, error.as_str()))
+        })
     }
 
-    /// The runs of a plan that are needed and not known, as far as the known ones tell.
+    /// Returns the runs that are needed next. With precision targets, their results may call for
+    /// more.
     pub fn missing(&self, plan: &Plan) -> Vec<RunId> {
         let mut missing = Vec::new();
-        for subject in 0..plan.subjects.len() as u32 {
+        for spec in 0..plan.subjects.len() as u32 {
             plan.replications.each(|replication| {
-                let run = self.known.get(&(subject, replication));
-                missing.extend(run.is_none().then_some((subject, replication)));
+                let id = RunId { spec, replication };
+                let run = self.known.get(&id);
+                missing.extend(run.is_none().then_some(id));
                 run
             });
         }
@@ -248,32 +264,34 @@ impl Runs {
 }
 
 impl Effort {
+    /// Adds the cost of other runs.
     pub fn add(&mut self, other: Self) {
         self.wall_s += other.wall_s;
         self.requests += other.requests;
     }
 
+    /// Returns the wall-clock time per simulated request, or `None` if there were no requests.
     pub fn ns_per_request(self) -> Option<f64> {
         (self.requests > 0).then(|| self.wall_s * 1e9 / self.requests as f64)
     }
 }
 
-/// Key and value of a run in a journal.
-pub fn entry(subject: &Subject, run: &Run, effort: Effort) -> (String, impl Serialize) {
-    let details = run
-        .details
-        .as_ref()
-        .map(|details| STANDARD_NO_PAD.encode(postcard::to_allocvec(&**details).expect("numbers")));
-    (
-        subject.run(run.replication),
-        Entry {
+impl Entry {
+    /// Prepares a finished run for storage.
+    pub(crate) fn new(run: &Run, effort: Effort) -> Self {
+        let details = run.details.as_deref().map(|details| {
+            STANDARD_NO_PAD
+                .encode(postcard::to_allocvec(details).expect("results are serializable"))
+        });
+        Self {
             outcome: run.outcome.clone(),
             effort,
             details,
-        },
-    )
+        }
+    }
 }
 
-pub fn pilot_key(subject: &Subject) -> String {
-    format!("{}-{PILOT}", subject.scenario_id)
+/// Returns the journal key of the pilot run of a run spec.
+pub fn pilot_key(spec: &Subject) -> String {
+    format!("{}-{PILOT}", spec.scenario_id)
 }

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use bench_harness::digest::{digest, file_digest};
 use bench_harness::execute::Executor;
 use bench_harness::files::{self, check_replaceable, write_whole};
 use bench_harness::journal::{self, JOURNAL, Journal};
-use bench_harness::sweep::identity::{digest, digest_of};
 use clap::{Args, value_parser};
 use sim_core::base::text::{counted, unique};
 use sim_core::report::memory;
@@ -28,13 +28,13 @@ const TABLE: &str = "scale.csv";
 const MACHINE: &str = "machine.json";
 
 /// Without `--repeats`, a cell gets at most this many runs. Their median ignores two outliers.
-const REPEATS_MAX: u32 = 5;
+const MAX_REPEATS: u32 = 5;
 /// Without `--repeats`, a cell is not repeated once its runs have taken this many seconds. A long
 /// run averages out short disturbances, and the largest cells take most of the total time.
 const CELL_BUDGET_S: f64 = 1.0;
 /// The default memory limit. It is fixed so that most machines measure the same cells. It also
 /// bounds the total time, because the cells that need the most memory are the slowest.
-const MEMORY_MB: u32 = 3_000;
+const DEFAULT_MEMORY_MB: u32 = 3_000;
 
 #[derive(Debug, Args)]
 #[command(after_help = format!(
@@ -49,11 +49,11 @@ pub struct ScaleArgs {
     #[command(flatten)]
     grid: Grid,
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help = format!(
-        "Runs per cell [default: {REPEATS_MAX}, or fewer once they have taken {CELL_BUDGET_S} s]"
+        "Runs per cell [default: {MAX_REPEATS}, or fewer once they have taken {CELL_BUDGET_S} s]"
     ))]
     repeats: Option<u32>,
     /// Skip and report cells that need more memory than this, or than 80% of what is available
-    #[arg(long, value_name = "MB", default_value_t = MEMORY_MB)]
+    #[arg(long, value_name = "MB", default_value_t = DEFAULT_MEMORY_MB)]
     memory_mb: u32,
     /// Directory for scale.csv, machine.json and the journal of finished runs
     #[arg(long, value_name = "DIR", default_value = "out/scalability")]
@@ -98,11 +98,11 @@ enum Problem {
 impl Trial {
     fn needs_run(&self, repeats: Option<u32>) -> bool {
         let wall_s: f64 = self.runs.iter().map(Measurement::wall_s).sum();
-        let is_incomplete = self.runs.len() < repeats.unwrap_or(REPEATS_MAX) as usize;
+        let is_incomplete = self.runs.len() < repeats.unwrap_or(MAX_REPEATS) as usize;
         self.problem.is_none() && is_incomplete && (repeats.is_some() || wall_s < CELL_BUDGET_S)
     }
 
-    /// The problem in words, if there is one.
+    /// Describes the problem, if there is one.
     fn note(&self) -> Option<String> {
         self.problem.as_ref().map(|problem| match problem {
             Problem::TooLarge { limit_bytes } => format!(
@@ -129,7 +129,7 @@ struct Store {
 
 impl Store {
     fn open(directory: &Path, machine: &Machine) -> Result<Self, Failure> {
-        let origin = format!("{} {machine:?}", digest_of(&std::env::current_exe()?)?);
+        let origin = format!("{} {machine:?}", file_digest(&std::env::current_exe()?)?);
         let mut earlier_runs = BTreeMap::new();
         for file in files::list(&directory.join(JOURNAL))? {
             journal::read(&file, |key, value| {
@@ -143,13 +143,14 @@ impl Store {
         })
     }
 
-    /// The key of the next run of a trial.
+    /// Returns the journal key of the next run of a trial.
     fn next_key(&self, trial: &Trial) -> String {
         digest(format!("{} {:?} {}", self.origin, trial.cell, trial.runs.len()).as_bytes())
     }
 }
 
-/// Exits with 1 if a run failed. Cells that do not fit in memory are reported, but are no failure.
+/// Runs `bench-harness scale`. Exits with 1 if a run failed. Cells that do not fit in memory are
+/// reported but do not count as failures.
 pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     let cells = args.grid.cells(&if args.quick {
         quick_grid()
@@ -231,9 +232,9 @@ fn plan(cells: Vec<Cell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>,
     Ok(trials)
 }
 
-/// Makes the missing runs, and prints a line of progress for each on standard error.
+/// Executes the missing runs, and prints a line of progress for each on standard error.
 fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<(), Failure> {
-    let rounds = repeats.unwrap_or(REPEATS_MAX) as usize;
+    let rounds = repeats.unwrap_or(MAX_REPEATS) as usize;
     for round in 1..=rounds {
         let is_due = |trial: &&mut Trial| trial.runs.len() < round && trial.needs_run(repeats);
         let due: Vec<&mut Trial> = trials.iter_mut().filter(is_due).collect();
@@ -265,7 +266,7 @@ mod tests {
 
     use super::*;
 
-    /// A trial with one run of 1,000,000 requests for each of these times per request.
+    /// Returns a trial with one run of 1,000,000 requests for each of these times per request.
     pub fn trial(servers: u32, threads: u32, ns_per_request: &[f64]) -> Trial {
         let (policy, requests) = ("random".to_owned(), 1_000_000);
         let run = |&ns_per_request| Measurement {

@@ -1,6 +1,7 @@
-//! Ends a run before it fills the memory, and says why it takes so much.
+//! Aborts a run before it exhausts the memory, and names the likely cause.
 //!
-//! The estimate before a run ([`sim_core::report::memory`]) cannot know what failures, policies and traces will do.
+//! The estimate before a run cannot predict how long the queues get under faults, policies and
+//! traces.
 
 #![expect(clippy::disallowed_types, reason = "memory fills in real time")]
 
@@ -12,33 +13,42 @@ use sim_core::report::memory::show;
 
 use crate::memory::{self, Memory};
 
-/// Time between two looks at the memory, which take some 0.1 ms.
-const INTERVAL: Duration = Duration::from_millis(200);
-/// About the least memory that a waiting request takes [bytes]; the most is three times that.
+/// The time between two checks. One check takes about 0.1 ms.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// A lower estimate of the memory of one waiting request. It can take up to three times as much.
 const REQUEST_BYTES: u64 = 100;
 
+/// Checks periodically whether a run is about to exhaust the memory.
 #[derive(Default)]
-pub struct MemoryWatch {
-    looked: Option<Instant>,
+pub struct MemoryGuard {
+    /// The start of the current interval between checks.
+    interval_start: Option<Instant>,
 }
 
-impl MemoryWatch {
-    /// Returns an error if the run must end. If others go on at the same time (`running` in all), those with few requests
-    /// are not the cause, and stay.
-    pub fn look(
+impl MemoryGuard {
+    /// Returns an error if the run must be aborted. Call it after every step of the simulation.
+    ///
+    /// `running` is the number of runs in progress in this process. If there are several, a run
+    /// with few queued requests is not the cause and continues.
+    pub fn check(
         &mut self,
         simulation: &mut Simulation,
         scenario: &Scenario,
         running: u64,
     ) -> Result<(), RunError> {
-        if self.looked.get_or_insert_with(Instant::now).elapsed() < INTERVAL {
+        if self
+            .interval_start
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            < CHECK_INTERVAL
+        {
             return Ok(());
         }
-        self.looked = None;
+        self.interval_start = None;
         let Some((used, memory)) = memory::used_bytes().zip(Memory::now()) else {
             return Ok(());
         };
-        // As [`crate::execute::Executor`] plans, runs may take four fifths of what they can get.
+        // Like the executor's budget, allow the process 80% of the memory that it could get.
         if used / 4 <= memory.free_bytes {
             return Ok(());
         }
@@ -55,12 +65,12 @@ impl MemoryWatch {
     }
 }
 
-/// What takes most memory, probably, and the key to change.
+/// Describes what probably uses the most memory, and which key to change.
 fn cause(scenario: &Scenario, queues: Queues) -> String {
     let Queues {
         at_nodes,
         at_servers,
-        longest: (server, most),
+        longest: (server, longest_queue),
     } = queues;
     let mut groups = scenario.groups_by_id().take(scenario.servers.len());
     let group = groups.position(|(ids, _)| ids.contains(&server));
@@ -73,8 +83,10 @@ fn cause(scenario: &Scenario, queues: Queues) -> String {
         format!(
             "{at_nodes} requests wait at load balancers; lower workload.arrivals or on_no_server.queue.limit"
         )
-    } else if most > at_servers / 2 && scenario.server_count() > 1 {
-        format!("{most} of {at_servers} requests are at server {server}; write a limit: {backlog}")
+    } else if longest_queue > at_servers / 2 && scenario.server_count() > 1 {
+        format!(
+            "{longest_queue} of {at_servers} requests are at server {server}; write a limit: {backlog}"
+        )
     } else {
         format!(
             "{at_servers} requests are at the servers; lower workload.arrivals, or write a limit: {backlog}"
@@ -92,10 +104,10 @@ mod tests {
     use super::*;
     use crate::fleet;
 
-    /// An overload, and keys that all lead to one server.
+    /// The cases are an overload, request keys that all map to one server, and a light load.
     #[test]
-    fn the_key_that_causes_it_is_named() {
-        for (policy, overload, expected) in [
+    fn the_message_names_the_cause() {
+        for (policy, load, expected) in [
             ("random", 3.0, "at the servers; lower workload.arrivals"),
             ("ring_hash", 0.5, "at server "),
             ("random", 0.1, "simulate fewer servers"),
@@ -107,7 +119,7 @@ mod tests {
                 ..KeysConfig::default()
             });
             scenario.workload.arrivals = Arrivals::Poisson {
-                rate: overload * scenario.capacity_per_s(),
+                rate: load * scenario.capacity_per_s(),
             };
             scenario
                 .servers

@@ -1,4 +1,4 @@
-//! Makes the missing runs of a plan, or of a shard of it, and keeps each result at once.
+//! Executes the missing runs of a plan or of one shard, and stores each result immediately.
 
 #![expect(clippy::disallowed_types, reason = "manifests say how long runs took")]
 
@@ -18,26 +18,31 @@ use sim_core::report::results::{Figures, Inputs, Results, Run};
 use crate::error::StoreError;
 use crate::execute::{Executor, Job, OpenTrace};
 use crate::journal::Journal;
-use crate::runs::{Effort, RunId, Runs, entry, pilot_key};
+use crate::runs::{Effort, Entry, RunId, Runs, pilot_key};
 use crate::sweep::plan::Plan;
 use crate::sweep::replications::Shard;
 use crate::warmup::{self, PILOT};
 
+/// A plan, together with everything that is needed to execute it.
 pub struct Task<'a> {
+    /// The runs to execute.
     pub plan: &'a Plan,
+    /// The part of the plan that this process executes.
     pub shard: Shard,
-    /// Folder of results: the runs in it are not made again.
+    /// The results directory. Runs in its journals are reused, and new runs are added to them.
     pub folder: Option<&'a Path>,
-    /// Nor are these.
+    /// An in-memory cache. Runs in it are reused, and new runs are added to it.
     pub earlier: Option<&'a EarlierRuns>,
+    /// Provides the threads, the memory budget and the stop flag.
     pub executor: &'a Executor,
+    /// Opens the trace of a scenario.
     pub traces: &'a OpenTrace<'a>,
 }
 
-/// Runs that other plans may need too, by name.
+/// Finished runs by their key, so that a later plan can reuse them.
 pub type EarlierRuns = Mutex<BTreeMap<String, Run>>;
 
-/// Simulates a scenario without a trace; `None`: it was stopped.
+/// Simulates a scenario that has no trace. Returns `None` if it was stopped.
 pub fn simulate(scenario: Scenario, executor: &Executor) -> Result<Option<Results>, StoreError> {
     let plan = Plan::of_scenario(scenario, Inputs::default(), Path::new(""));
     let plan = plan.map_err(|_| StoreError::Refused("it has a trace".to_owned()))?;
@@ -46,7 +51,7 @@ pub fn simulate(scenario: Scenario, executor: &Executor) -> Result<Option<Result
 }
 
 impl<'a> Task<'a> {
-    /// All runs of a plan, kept in memory only.
+    /// Creates a task for all runs of a plan, without a results directory or a cache.
     pub const fn whole(plan: &'a Plan, executor: &'a Executor, traces: &'a OpenTrace<'a>) -> Self {
         Self {
             plan,
@@ -58,46 +63,53 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Everything that a scenario gives; `None`: it was stopped.
+    /// Executes the task and returns the results of all points, or `None` if it was stopped.
     pub fn results(&self) -> Result<Option<Results>, StoreError> {
         let runs = self.run()?;
         Ok((!runs.is_stopped).then(|| runs.results(self.plan)))
     }
 
-    /// The same where a program for each shard has the same plan, and the same earlier runs. `exchange` gives the others a line
-    /// with the runs of this one, and returns their lines.
+    /// Executes this shard and merges its runs with those of the other shards.
+    ///
+    /// Each shard runs in its own process or web worker, with the same plan and the same cache
+    /// content. `exchange` sends one line with the runs of this shard to the others and returns
+    /// their lines. Returns `None` if the task was stopped or runs are still missing.
     pub fn shared(
         &self,
         exchange: &dyn Fn(&str) -> io::Result<Vec<String>>,
     ) -> Result<Option<Results>, StoreError> {
         let mut runs = self.run()?;
+        // If the cache had every run, so did the caches of the other shards, and none of them
+        // exchanges.
         let has_all = runs.reused == runs.known.len() as u64 && runs.missing(self.plan).is_empty();
         if self.shard != Shard::WHOLE && !has_all {
-            let lines = exchange(&runs.line(self.plan, |id| self.is_ours(id)));
+            let lines = exchange(&runs.to_line(|id| self.is_in_shard(id)));
             let lines = lines.map_err(|error| StoreError::Refused(error.to_string()))?;
             for line in &lines {
-                runs.add_line(line);
+                runs.merge_line(line);
             }
-            self.remember(&runs);
+            self.store_in_cache(&runs);
         }
-        let is_whole = !runs.is_stopped && runs.missing(self.plan).is_empty();
-        Ok(is_whole.then(|| runs.results(self.plan)))
+        let is_complete = !runs.is_stopped && runs.missing(self.plan).is_empty();
+        Ok(is_complete.then(|| runs.results(self.plan)))
     }
 
-    fn is_ours(&self, (subject, replication): RunId) -> bool {
+    fn is_in_shard(&self, RunId { spec, replication }: RunId) -> bool {
         self.plan
             .replications
-            .shard(subject, replication, self.shard.count)
+            .shard(spec, replication, self.shard.count)
             == self.shard.index
     }
 
-    fn earlier(&self) -> Option<MutexGuard<'a, BTreeMap<String, Run>>> {
+    fn lock_cache(&self) -> Option<MutexGuard<'a, BTreeMap<String, Run>>> {
         self.earlier
             .map(|runs| runs.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Makes all runs of the shard that have no result yet, and again those that failed. A failed run of a sweep is a result;
-    /// of a scenario it is an error.
+    /// Executes the runs of the shard that have no result yet or that failed earlier.
+    ///
+    /// In a sweep, a failed run is recorded and the others continue. For a single scenario, it is
+    /// returned as an error.
     pub fn run(&self) -> Result<Runs, StoreError> {
         let Self {
             plan,
@@ -106,59 +118,56 @@ impl<'a> Task<'a> {
             ..
         } = self;
         let folders = folder.iter().copied().collect::<Vec<_>>();
-        let is_ours = |id| self.is_ours(id);
-        let mut runs = Runs::read(plan, &folders, is_ours)?;
-        if let Some(earlier) = self.earlier() {
-            for (number, subject) in (0..).zip(&plan.subjects) {
-                for replication in 0..plan.replications.most {
-                    let run = earlier.get(&subject.run(replication));
-                    let same = || earlier.get(&plan.run_without_failures(subject, replication));
-                    let run = run.or_else(same).cloned();
-                    runs.known
-                        .extend(run.map(|run| ((number, replication), run)));
-                }
-            }
-        }
+        let is_in_shard = |id| self.is_in_shard(id);
+        let mut runs = Runs::read(plan, &folders, is_in_shard)?;
+        self.load_from_cache(&mut runs);
         runs.known.retain(|_, run| run.outcome.is_ok());
         runs.reused = runs.known.len() as u64;
         for count in [&executor.progress.runs, &executor.progress.finished] {
             count.fetch_add(runs.reused, Relaxed);
         }
         let mut journal = None;
-        // With targets, the results say whether more runs are needed.
+        // With precision targets, the results of one batch decide whether another is needed.
         while !runs.is_stopped {
-            let missing = runs.missing(plan).into_iter().filter(|id| is_ours(*id));
-            let jobs = missing.map(|(subject, replication)| Job {
-                subject,
+            let missing = runs.missing(plan).into_iter().filter(|id| is_in_shard(*id));
+            let jobs = missing.map(|RunId { spec, replication }| Job {
+                spec,
                 replication,
-                ..plan.subjects[subject as usize].job
+                ..plan.subjects[spec as usize].job
             });
             let jobs: Vec<Job> = jobs.collect();
             if jobs.is_empty() {
                 break;
             }
-            // A folder that cannot be written to is reported before anything is simulated.
+            // Create the journal first, so that an unwritable directory fails before any
+            // simulation.
             if let (Some(folder), None) = (folder, &journal) {
                 journal = Some(Journal::begin(folder)?);
             }
-            let subjects = jobs.iter().map(|job| job.subject);
-            runs.is_stopped = !(self.find_warmups(subjects, &mut runs, journal.as_ref())?
-                && self.make_runs(jobs, &mut runs, journal.as_ref())?);
+            let specs = jobs.iter().map(|job| job.spec);
+            runs.is_stopped = !(self.find_warmups(specs, &mut runs, journal.as_ref())?
+                && self.execute_jobs(jobs, &mut runs, journal.as_ref())?);
         }
         journal.iter().try_for_each(Journal::flush)?;
-        self.remember(&runs);
+        self.store_in_cache(&runs);
         Ok(runs)
     }
 
-    fn remember(&self, runs: &Runs) {
+    /// Adds the runs of the plan that the cache has, including those of other shards.
+    fn load_from_cache(&self, runs: &mut Runs) {
         let plan = self.plan;
-        if let Some(mut earlier) = self.earlier() {
-            for ((subject, replication), run) in &runs.known {
-                let subject = &plan.subjects[*subject as usize];
-                earlier.insert(subject.run(*replication), run.clone());
-                if run.details.as_deref().is_some_and(is_without_failures) {
-                    earlier.insert(
-                        plan.run_without_failures(subject, *replication),
+        let Some(cache) = self.lock_cache() else {
+            return;
+        };
+        for (index, spec) in (0..).zip(&plan.subjects) {
+            for replication in 0..plan.replications.most {
+                let equivalent = || cache.get(&plan.run_without_failures(spec, replication));
+                if let Some(run) = cache.get(&spec.run(replication)).or_else(equivalent) {
+                    runs.known.insert(
+                        RunId {
+                            spec: index,
+                            replication,
+                        },
                         run.clone(),
                     );
                 }
@@ -166,19 +175,35 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// The scenario with a warm-up that is long enough for all its policies; `None`: it was stopped.
+    /// Adds runs to the cache. A run without failures is also stored under its more general key.
+    fn store_in_cache(&self, runs: &Runs) {
+        let plan = self.plan;
+        let Some(mut cache) = self.lock_cache() else {
+            return;
+        };
+        for (id, run) in &runs.known {
+            let spec = &plan.subjects[id.spec as usize];
+            cache.insert(spec.run(id.replication), run.clone());
+            if run.details.as_deref().is_some_and(is_without_failures) {
+                cache.insert(plan.run_without_failures(spec, id.replication), run.clone());
+            }
+        }
+    }
+
+    /// Executes only the pilot runs, and returns the scenario of the first run spec with its warmup
+    /// filled in. Returns `None` if it was stopped.
     pub fn settled(&self) -> Result<Option<Arc<Scenario>>, StoreError> {
         let mut runs = Runs::default();
         let all = 0..self.plan.subjects.len() as u32;
-        let is_whole = self.find_warmups(all, &mut runs, None)?;
-        let scenario = is_whole.then(|| runs.settled(&self.plan.subjects[0]));
+        let is_complete = self.find_warmups(all, &mut runs, None)?;
+        let scenario = is_complete.then(|| runs.settled(&self.plan.subjects[0]));
         scenario.transpose().map_err(StoreError::Refused)
     }
 
-    /// Makes the pilot runs for these subjects, unless they are known. False: it was stopped.
+    /// Executes the missing pilot runs that these run specs need. Returns false if it was stopped.
     fn find_warmups(
         &self,
-        subjects: impl Iterator<Item = u32>,
+        specs: impl Iterator<Item = u32>,
         runs: &mut Runs,
         journal: Option<&Journal>,
     ) -> Result<bool, StoreError> {
@@ -188,72 +213,75 @@ impl<'a> Task<'a> {
             traces,
             ..
         } = self;
-        let with = subjects.flat_map(|number| &plan.subjects[number as usize].warmup_with);
-        let unknown = with.filter(|number| !runs.warmups.contains_key(number));
+        let group_members = specs.flat_map(|number| &plan.subjects[number as usize].warmup_with);
+        let without_pilot = group_members.filter(|number| !runs.warmups.contains_key(number));
         let job = |number: &u32| {
             let job = plan.subjects[*number as usize].job;
             (
                 *number,
                 Job {
-                    subject: *number,
+                    spec: *number,
                     replication: PILOT,
                     ..job
                 },
             )
         };
-        let jobs: BTreeMap<u32, Job> = unknown.map(job).collect();
-        let make = |job: Job, threads| {
-            let subject = &plan.subjects[job.subject as usize];
-            let found = caught(|| {
-                let pilot = warmup::pilot(&subject.scenario);
+        let jobs: BTreeMap<u32, Job> = without_pilot.map(job).collect();
+        let execute = |job: Job, threads| {
+            let spec = &plan.subjects[job.spec as usize];
+            let outcome = catch_panic(|| {
+                let pilot = warmup::pilot(&spec.scenario);
                 let interval_ns = pilot.engine.sample_interval_ns;
-                let run = executor.run(&job, &pilot, subject.policy, threads, traces, None);
+                let run = executor.run(&job, &pilot, spec.policy, threads, traces, None);
                 let run = run.map_err(|error| error.to_string())?;
-                Ok(run.map(|run| warmup::found(&run.series, interval_ns)))
+                Ok(run.map(|run| warmup::detect(&run.series, interval_ns)))
             });
-            if let (Ok(Some(found)), Some(journal)) = (&found, journal) {
-                journal.append(&pilot_key(subject), found)?;
+            if let (Ok(Some(outcome)), Some(journal)) = (&outcome, journal) {
+                journal.append(&pilot_key(spec), outcome)?;
             }
-            Ok(found.transpose())
+            Ok(outcome.transpose())
         };
-        executor.run_all(jobs.into_values().collect(), make, |job, found| {
-            runs.warmups.insert(job.subject, found);
+        executor.run_all(jobs.into_values().collect(), execute, |job, outcome| {
+            runs.warmups.insert(job.spec, outcome);
             Ok(())
         })
     }
 
-    /// Makes runs and keeps their results. False: it was stopped.
-    fn make_runs(
+    /// Executes jobs and stores their results. Returns false if it was stopped.
+    fn execute_jobs(
         &self,
         jobs: Vec<Job>,
         runs: &mut Runs,
         journal: Option<&Journal>,
     ) -> Result<bool, StoreError> {
         let is_sweep = self.plan.inputs.sweep.is_some();
-        let settled = |job: &Job| runs.settled(&self.plan.subjects[job.subject as usize]);
+        let settled = |job: &Job| runs.settled(&self.plan.subjects[job.spec as usize]);
         let scenarios: BTreeMap<u32, Result<Arc<Scenario>, String>> =
-            jobs.iter().map(|job| (job.subject, settled(job))).collect();
+            jobs.iter().map(|job| (job.spec, settled(job))).collect();
+        // A sweep keeps only the metrics of a run. A single scenario also keeps the full result.
         let jobs = jobs.into_iter().map(|job| {
-            let scenario = scenarios[&job.subject].as_ref().ok().filter(|_| !is_sweep);
+            let scenario = scenarios[&job.spec].as_ref().ok().filter(|_| !is_sweep);
             let kept_bytes = scenario.map_or(0, |scenario| memory::estimate(scenario).result_bytes);
             Job { kept_bytes, ..job }
         });
-        let make = |job: Job, threads| {
+        let execute = |job: Job, threads| {
             let started = Instant::now();
-            let made = caught(|| {
-                let scenario = scenarios[&job.subject].as_ref().map_err(Clone::clone)?;
+            let outcome = catch_panic(|| {
+                let scenario = scenarios[&job.spec].as_ref().map_err(Clone::clone)?;
                 self.simulate(&job, scenario, threads)
             });
-            let Some(made) = made.transpose() else {
+            let Some(outcome) = outcome.transpose() else {
                 return Ok(None);
             };
-            let made = match made {
+            let outcome = match outcome {
                 Err(error) if !is_sweep => return Err(StoreError::Refused(error)),
-                made => made,
+                outcome => outcome,
             };
-            let requests = made.as_ref().map_or(0, |(_, result)| result.total.arrived);
-            let (outcome, details) = match made {
-                Ok((figures, result)) => (Ok(figures), (!is_sweep).then(|| Arc::new(result))),
+            let requests = outcome
+                .as_ref()
+                .map_or(0, |(_, result)| result.total.arrived);
+            let (outcome, details) = match outcome {
+                Ok((metrics, result)) => (Ok(metrics), (!is_sweep).then(|| Arc::new(result))),
                 Err(error) => (Err(error), None),
             };
             let run = Run {
@@ -266,29 +294,35 @@ impl<'a> Task<'a> {
                 requests,
             };
             if let Some(journal) = journal {
-                let (key, value) = entry(&self.plan.subjects[job.subject as usize], &run, effort);
-                journal.append(&key, &value)?;
+                let key = self.plan.subjects[job.spec as usize].run(run.replication);
+                journal.append(&key, &Entry::new(&run, effort))?;
             }
             Ok(Some((run, effort)))
         };
         self.executor
-            .run_all(jobs.collect(), make, |job, (run, effort)| {
+            .run_all(jobs.collect(), execute, |job, (run, effort)| {
                 let failed = u64::from(run.outcome.is_err());
                 self.executor.progress.failed.fetch_add(failed, Relaxed);
                 runs.effort.add(effort);
-                runs.known.insert((job.subject, job.replication), run);
+                runs.known.insert(
+                    RunId {
+                        spec: job.spec,
+                        replication: job.replication,
+                    },
+                    run,
+                );
                 Ok(())
             })
     }
 
-    /// The figures of a run and its result; `None` if it was stopped.
+    /// Simulates one run and returns its metrics and full result, or `None` if it was stopped.
     fn simulate(
         &self,
         job: &Job,
         scenario: &Scenario,
         threads: usize,
     ) -> Result<Option<(Figures, RunResult)>, String> {
-        let policy = self.plan.subjects[job.subject as usize].policy;
+        let policy = self.plan.subjects[job.spec as usize].policy;
         let run = self
             .executor
             .run(job, scenario, policy, threads, self.traces, None);
@@ -297,22 +331,23 @@ impl<'a> Task<'a> {
     }
 }
 
-/// Whether every attempt of every request has succeeded, or was on its way at the end of the run or of its load balancer.
+/// Returns whether no attempt failed in a run. Attempts that were still in flight when the run
+/// ended or when their load balancer crashed do not count as failures.
 pub fn is_without_failures(result: &RunResult) -> bool {
     let servers = result.servers.iter();
     let failed = servers
         .map(|s| s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed + s.breakdowns);
     let nodes = result.nodes.iter();
-    let unheard = nodes.map(|node| node.efforts.attempts_timed_out + node.answers_cut);
-    // If no server has lost them, their load balancer has.
-    let well =
+    let abandoned = nodes.map(|node| node.efforts.attempts_timed_out + node.answers_cut);
+    // If no server lost a request, then `Lost` can only come from a load balancer that crashed.
+    let benign =
         [Outcome::Ok, Outcome::InFlight, Outcome::Lost].map(|outcome| result.total.of(outcome));
-    result.cut_off + failed.chain(unheard).sum::<u64>() == 0
-        && well.iter().sum::<u64>() == result.total.arrived
+    result.cut_off + failed.chain(abandoned).sum::<u64>() == 0
+        && benign.iter().sum::<u64>() == result.total.arrived
 }
 
-/// Turns a panic of a run into its error, so that others go on.
-fn caught<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+/// Turns a panic in `work` into an error, so that the other runs can continue.
+fn catch_panic<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -329,7 +364,7 @@ mod tests {
     use crate::fleet;
 
     #[test]
-    fn only_runs_that_no_earlier_plan_has_made_are_made() {
+    fn cached_runs_are_not_executed_again() {
         let (earlier, executor) = (EarlierRuns::default(), Executor::new(Some(1)));
         let traces = &|_: &TraceConfig| Err(String::new());
         let reused = |replications| {
@@ -348,9 +383,9 @@ mod tests {
         assert_eq!([reused(1), reused(3), reused(2)], [(0, 1), (1, 3), (2, 2)]);
     }
 
-    /// What load balancers do after failures makes no difference where none happens.
+    /// How load balancers react to failures makes no difference in a run without failures.
     #[test]
-    fn runs_without_failures_stand_for_those_with_other_retries_and_ejections() {
+    fn runs_without_failures_are_reused_for_other_retry_and_ejection_settings() {
         let executor = Executor::new(Some(1));
         let traces = &|_: &TraceConfig| Err(String::new());
         for (backlog, is_reused) in [("unbounded", true), ("0", false)] {
@@ -376,7 +411,11 @@ mod tests {
                 }
                 .run();
                 let runs = runs.expect("no folder");
-                let result = runs.known[&(0, 0)].clone();
+                let result = runs.known[&RunId {
+                    spec: 0,
+                    replication: 0,
+                }]
+                    .clone();
                 (
                     runs.reused > 0,
                     result.outcome,

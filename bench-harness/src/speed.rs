@@ -39,6 +39,7 @@ fn default_grid() -> Defaults {
     }
 }
 
+/// Runs `bench-harness speed`.
 pub fn run(args: &SpeedArgs) -> Result<(), Failure> {
     let cells = args.grid.cells(&default_grid())?;
     let is_single = cells.len() == 1;

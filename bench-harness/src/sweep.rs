@@ -1,7 +1,11 @@
-//! What to simulate: a scenario, or the many variants of one that a sweep file describes.
+//! Decides what to simulate for a scenario, or for the variants that a sweep file describes.
+//!
+//! [`mod@file`] parses a sweep file, [`grid`] enumerates the combinations of its axes, and [`plan`]
+//! turns them into runs. [`identity`] gives each run an ID, and [`replications`] decides how many
+//! runs a point gets.
 
-pub mod file; // what a sweep file says
-pub mod grid; // combinations of the axes, and the rules that select points
+pub mod file;
+pub mod grid;
 pub mod identity;
-pub mod plan; // all points, and the runs that they need
-pub mod replications; // how many, and in which shard // ids of runs
+pub mod plan;
+pub mod replications;

@@ -1,17 +1,20 @@
-//! Known results against the simulator: rows of the tables in `data/oracles` run as ordinary scenarios.
+//! Compares the simulator with known results, mostly from queueing theory.
 //!
-//! A case runs in 20 replications. A separate first run shows how long they must be: if the measured runs
-//! decided that themselves, they would stop where chance makes them look alike. What misses is run again
-//! with fresh seeds and at least four times the length, and only that counts. A correct simulator misses a
-//! target twice with probability 10^-4.
+//! Each row of the tables in `data/oracles` becomes an ordinary scenario, called a **case**. Each
+//! known value in the row is a **target**. Times are measured in mean service times.
 //!
-//! To add a table: a CSV file and an entry in `data/oracles/tables.toml`, and its name in `table.rs`.
+//! A case runs in 20 replications. A separate pilot run determines their length: if the measured
+//! runs decided when to stop, they would tend to stop when they agree by chance. A target that is
+//! missed is measured again with new seeds and at least four times the length, and only that
+//! measurement counts. A correct simulator misses a target twice with probability 10^-4.
+//!
+//! To add a table, add a CSV file to `data/oracles` and an entry to `data/oracles/tables.toml`.
 
-pub mod execute; // runs cases
-mod experiment; // a scenario without its length, and a finished run
-mod formula; // formulas in tables.toml
-mod invariants; // what holds in every run
-mod measure; // what is measured for a column
+pub mod execute;
+mod experiment;
+mod formula;
+mod invariants;
+mod measure;
 pub mod record;
-pub mod rule; // when a value agrees
-pub mod table; // from a row to a case // results and their file
+pub mod rule;
+pub mod table;

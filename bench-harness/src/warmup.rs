@@ -1,13 +1,13 @@
-//! `warmup = "auto"`: finds the length of the warm-up by a pilot run of each policy.
+//! Implements `warmup = "auto"`: finds the length of the warmup from a pilot run of each policy.
 //!
-//! Results never come from a pilot run: otherwise the choice of the warm-up would bias them. MSER-5
-//! ([`sim_core::report::warmup`]) is applied to two series: the number of requests at the servers, and the mean
-//! latency. The longest warm-up of both series and all policies is used.
+//! The MSER-5 rule ([`mser5`]) is applied to two time series: the number of requests at the
+//! servers, and the mean latency. The longest warmup of both series and all policies is used.
 //!
-//! A pilot run has no failures: the warm-up must not cover the crash that a scenario is about.
+//! Results never come from a pilot run, because choosing the warmup on the same data would bias
+//! them. A pilot run has no faults, so that the warmup cannot hide the failure under study.
 //!
-//! Measured in `tests/all/warmup.rs`: 100 M/M/1 queues at load 0.8 over 7 relaxation times have a bias of
-//! -4.1 % in mean latency without a warm-up, and -1.6 % with the one found.
+//! `tests/all/warmup.rs` measures the effect on 100 M/M/1 queues at 80% utilization over 7
+//! relaxation times. The bias in mean latency is -4.1% without a warmup and -1.6% with this one.
 
 use serde::{Deserialize, Serialize};
 use sim_core::base::time::Nanos;
@@ -15,22 +15,24 @@ use sim_core::config::Scenario;
 use sim_core::model::result::Bin;
 use sim_core::report::warmup::mser5;
 
-/// Number of the replication that a pilot run is. Measured ones have lower numbers.
+/// The replication number of pilot runs. Measured runs have lower numbers.
 pub const PILOT: u32 = u32::MAX;
-/// Intervals of a pilot run, approximately: 200 batches of MSER-5.
-const INTERVALS: u64 = 1_000;
-/// Least mean number of responses in an interval; with fewer, intervals are joined.
-const RESPONSES_MIN: u64 = 10;
+/// The approximate number of sample intervals in a pilot run, which gives MSER-5 200 batches.
+const PILOT_INTERVALS: u64 = 1_000;
+/// Adjacent intervals are merged until they have at least this many responses on average.
+const MIN_RESPONSES: u64 = 10;
 
+/// The warmup that a pilot run has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WarmUp {
-    /// Requests that arrive earlier are not measured [ns]. At most half of the duration.
+    /// Requests that arrive before this time are not measured. It is at most half of the duration.
     pub warmup_ns: Nanos,
-    /// There was no steady state in the first half of the run.
+    /// Whether the run failed to reach a steady state in its first half.
     pub too_short: bool,
 }
 
 impl WarmUp {
+    /// Returns a warmup that satisfies both `self` and `other`.
     #[must_use]
     pub fn max(self, other: Self) -> Self {
         Self {
@@ -39,6 +41,7 @@ impl WarmUp {
         }
     }
 
+    /// Returns a copy of the scenario in which all tiers have this fixed warmup.
     #[must_use]
     pub fn applied_to(self, scenario: &Scenario) -> Scenario {
         let mut scenario = Scenario {
@@ -53,48 +56,52 @@ impl WarmUp {
     }
 }
 
+/// Returns the scenario of the pilot run: no warmup, no faults, and its own sample interval.
 pub fn pilot(scenario: &Scenario) -> Scenario {
     let mut pilot = WarmUp::default().applied_to(scenario);
-    // The time series ends with the window.
+    // The time series ends with the measurement window, so there is no need to drain.
     pilot.drain_ns = 0;
     pilot.faults.clear();
     pilot.chaos = None;
     let quantum_ns = scenario.engine.quantum_ns;
-    let quanta = (scenario.duration_ns / INTERVALS / quantum_ns).max(1);
+    let quanta = (scenario.duration_ns / PILOT_INTERVALS / quantum_ns).max(1);
     pilot.engine.sample_interval_ns = quanta * quantum_ns;
     pilot
 }
 
-pub fn found(series: &[Bin], interval_ns: Nanos) -> WarmUp {
+/// Finds the warmup in the time series of a pilot run, whose bins are `interval_ns` long.
+pub fn detect(series: &[Bin], interval_ns: Nanos) -> WarmUp {
     let responses: u64 = series.iter().map(|bin| bin.counts.with_latency()).sum();
-    let joined = (series.len() as u64 * RESPONSES_MIN)
+    let merged = (series.len() as u64 * MIN_RESPONSES)
         .div_ceil(responses.max(1))
         .max(1);
-    let joined = usize::try_from(joined)
+    let merged = usize::try_from(merged)
         .unwrap_or(usize::MAX)
         .min(series.len().max(1));
-    let of = |observations: Vec<f64>| {
+    let apply_mser5 = |observations: Vec<f64>| {
         let cut = mser5(&observations);
-        let intervals = (cut.observations * joined) as u64;
+        let intervals = (cut.observations * merged) as u64;
         WarmUp {
             warmup_ns: intervals * interval_ns,
             too_short: cut.too_short,
         }
     };
     let at_servers = |bins: &[Bin]| {
-        bins.iter().map(|bin| bin.active + bin.waiting).sum::<u64>() as f64 / joined as f64
+        bins.iter().map(|bin| bin.active + bin.waiting).sum::<u64>() as f64 / merged as f64
     };
-    of(series.chunks_exact(joined).map(at_servers).collect()).max(of(latency_ns(series, joined)))
+    apply_mser5(series.chunks_exact(merged).map(at_servers).collect())
+        .max(apply_mser5(latency_ns(series, merged)))
 }
 
-/// Mean latency in `joined` intervals. Without a response it is that of the interval before.
-fn latency_ns(series: &[Bin], joined: usize) -> Vec<f64> {
+/// Returns the mean latency of each group of `merged` intervals. A group without responses repeats
+/// the previous value.
+fn latency_ns(series: &[Bin], merged: usize) -> Vec<f64> {
     let mean = |bins: &[Bin]| {
         let responses: u64 = bins.iter().map(|bin| bin.counts.with_latency()).sum();
         let sum_ns: u128 = bins.iter().map(|bin| bin.latency_sum_ns).sum();
         (responses > 0).then(|| sum_ns as f64 / responses as f64)
     };
-    let means = || series.chunks_exact(joined).map(mean);
+    let means = || series.chunks_exact(merged).map(mean);
     let mut last = means().flatten().next().unwrap_or(0.0);
     let filled = means().map(|mean| {
         last = mean.unwrap_or(last);
@@ -114,8 +121,8 @@ mod tests {
     use crate::fleet;
     use crate::simulate::simulate;
 
-    /// `requests` requests at 10 servers of 4 slots, which fill within some 100 ms.
-    fn auto(requests: u64) -> Scenario {
+    /// Returns a scenario with an automatic warmup. Its 10 servers fill up within about 100 ms.
+    fn auto_warmup_scenario(requests: u64) -> Scenario {
         let mut scenario = fleet::scenario(10, 1, "two_choices", requests);
         scenario.warmup_auto = true;
         scenario
@@ -124,8 +131,8 @@ mod tests {
         scenario
     }
 
-    /// The warm-up and the number of policies without a steady state.
-    fn settled(scenario: &Scenario, threads: usize) -> (Nanos, usize) {
+    /// Returns the warmup and the number of policies that did not reach a steady state.
+    fn run_with_auto_warmup(scenario: &Scenario, threads: usize) -> (Nanos, usize) {
         let executor = Executor::new(Some(threads));
         let results = simulate(scenario.clone(), &executor).expect("no trace");
         let points = results.expect("not stopped").points;
@@ -141,11 +148,11 @@ mod tests {
         )
     }
 
-    /// The number of threads changes nothing either.
+    /// The second run also shows that the number of threads does not matter.
     #[test]
-    fn the_empty_start_is_found_and_faults_are_left_out() {
-        let mut scenario = auto(20_000);
-        let (warmup_ns, too_short) = settled(&scenario, 1);
+    fn the_warmup_covers_the_empty_start_and_ignores_faults() {
+        let mut scenario = auto_warmup_scenario(20_000);
+        let (warmup_ns, too_short) = run_with_auto_warmup(&scenario, 1);
         assert!(
             warmup_ns > 0 && warmup_ns < scenario.duration_ns / 3,
             "{warmup_ns}"
@@ -160,10 +167,10 @@ mod tests {
                 vanish: false,
             },
         });
-        assert_eq!(settled(&scenario, 3), (warmup_ns, 0));
+        assert_eq!(run_with_auto_warmup(&scenario, 3), (warmup_ns, 0));
     }
 
-    /// Intervals with (requests at the servers, responses, latency [ms]).
+    /// Builds a time series from (requests at the servers, responses, latency in milliseconds).
     fn series(intervals: impl Iterator<Item = (u64, u64, u64)>) -> Vec<Bin> {
         let bin = |(active, responses, latency_ms): (u64, u64, u64)| Bin {
             active,
@@ -178,9 +185,9 @@ mod tests {
     }
 
     #[test]
-    fn the_series_that_settles_later_counts_and_few_responses_are_joined() {
+    fn the_later_series_decides_and_sparse_intervals_are_merged() {
         let warmup_ns = |intervals: &dyn Fn(u64) -> (u64, u64, u64)| {
-            let warmup = found(&series((0..1_000).map(intervals)), 7);
+            let warmup = detect(&series((0..1_000).map(intervals)), 7);
             assert!(!warmup.too_short);
             warmup.warmup_ns
         };
@@ -193,15 +200,15 @@ mod tests {
             warmup_ns(&|i| (step(i, 200, 0, 50), 20, step(i, 100, 90, 30))),
             200 * 7
         );
-        // 5 intervals make one observation, 25 a batch; the third batch is mixed.
+        // Five intervals make one observation and 25 make a batch. The step is in the third batch.
         assert_eq!(warmup_ns(&|i| (step(i, 60, 0, 9), 2, 5)), 75 * 7);
     }
 
     #[test]
-    fn intervals_without_responses_have_the_latency_before() {
+    fn intervals_without_responses_repeat_the_previous_latency() {
         let bins = series([(0, 0, 0), (0, 1, 4), (0, 0, 0), (0, 2, 8)].into_iter());
         assert_eq!(latency_ns(&bins, 1), [4e6, 4e6, 4e6, 8e6]);
-        let none = series([(3, 0, 0); 600].into_iter());
-        assert!(found(&[], 1).too_short && found(&none, 1).too_short);
+        let no_responses = series([(3, 0, 0); 600].into_iter());
+        assert!(detect(&[], 1).too_short && detect(&no_responses, 1).too_short);
     }
 }

@@ -1,12 +1,13 @@
-//! The scenario that a command is about.
+//! Reads the scenario file that a command is given, and the files and traces that it refers to.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use bench_harness::error::Checked;
 use bench_harness::execute::Executor;
 use bench_harness::files::{NamedFiles, SCENARIOS, SWEEPS};
 use bench_harness::film::{self, Film};
-use bench_harness::sweep::plan::{Checked, Plan};
+use bench_harness::sweep::plan::Plan;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use lbsim_analysis::scenario::{
@@ -24,31 +25,37 @@ pub struct ScenarioArgs {
     /// The scenario: a file, one of `lbsim list samples`, or - for standard input
     #[arg(value_name = "SCENARIO", default_value = "quickstart")]
     pub file: PathBuf,
-    /// Replace a value: nodes.count=16, servers.0.capacity=8, policy=random
+    /// Override a scenario key: nodes.count=16, servers.0.capacity=8, policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub set: Vec<(String, String)>,
 }
 
-/// A scenario as its file has it, and the requests that it names.
+/// The unparsed text of a scenario or sweep file, and access to its traces.
 pub struct Given {
+    /// The path of the file, which may refer to an embedded sample.
     pub file: PathBuf,
+    /// The content of the file.
     pub text: String,
+    /// Opens traces and counts the lines in them that had to be skipped.
     pub traces: Traces,
 }
 
 impl ScenarioArgs {
+    /// Reads the scenario or sweep that the arguments name.
     pub fn open(&self) -> Result<Given, String> {
         Given::find(&self.file, &[SCENARIOS, SWEEPS])
     }
 }
 
 impl Given {
-    /// A file, or else a sample in one of these folders.
-    pub fn find(named: &Path, folders: &[&str]) -> Result<Self, String> {
-        let file = find(named.to_owned(), folders);
-        Self::new(file.map_err(|problem| format!("{}: {problem}", named.display()))?)
+    /// Reads a file or, if there is none at `path`, the sample of that name in
+    /// `sample_directories`.
+    pub fn find(path: &Path, sample_directories: &[&str]) -> Result<Self, String> {
+        let file = find(path.to_owned(), sample_directories);
+        Self::new(file.map_err(|problem| format!("{}: {problem}", path.display()))?)
     }
 
+    /// Reads a file.
     pub fn new(file: PathBuf) -> Result<Self, String> {
         Ok(Self {
             text: read(&file)?,
@@ -57,14 +64,15 @@ impl Given {
         })
     }
 
-    /// The scenario with other values, and the texts of the files that it names.
-    pub fn read(&self, set: &Overrides) -> Checked<(Scenario, BTreeMap<String, String>)> {
+    /// Parses the scenario with overrides applied. Also returns the content of the files that it
+    /// refers to, by name.
+    pub fn read(&self, overrides: &Overrides) -> Checked<(Scenario, BTreeMap<String, String>)> {
         let files = NamedFiles {
             path: self.file.clone(),
             ..NamedFiles::default()
         };
-        let read = parse(&self.text, set, &|name| files.read(name), &|_| None);
-        let scenario = read.map_err(|errors| {
+        let parsed = parse(&self.text, overrides, &|name| files.read(name), &|_| None);
+        let scenario = parsed.map_err(|errors| {
             if !is_sweep(&self.text) {
                 return errors;
             }
@@ -75,12 +83,12 @@ impl Given {
         Ok((scenario, files.texts.into_inner()))
     }
 
-    pub fn plan(&self, set: &Overrides) -> Result<Plan, CliError> {
-        let plan = self.read(set).and_then(|(scenario, files)| {
-            let (text, overrides) = (self.text.clone(), set.to_vec());
+    /// Parses the scenario with overrides applied, and plans its runs.
+    pub fn plan(&self, overrides: &Overrides) -> Result<Plan, CliError> {
+        let plan = self.read(overrides).and_then(|(scenario, files)| {
             let inputs = Inputs {
-                scenario: text,
-                overrides,
+                scenario: self.text.clone(),
+                overrides: overrides.to_vec(),
                 files,
                 ..Inputs::default()
             };
@@ -89,12 +97,14 @@ impl Given {
         plan.map_err(|errors| self.wrong(&errors))
     }
 
+    /// Formats errors in the scenario as a failure that quotes the affected lines.
     pub fn wrong(&self, errors: &[ConfigError]) -> CliError {
         let file = (&*self.file, &*self.text);
         errors::failure(file, file, errors)
     }
 
-    /// A film of a scenario like it, packed with gzip; `None` if it would be too long.
+    /// Records an animation of `scenario`, which was parsed from this file, and compresses it with
+    /// gzip. Returns `None` if it would be too long or cannot be written.
     pub fn film(&self, scenario: &Scenario, threads: Option<usize>) -> Option<Vec<u8>> {
         let traces = |config: &TraceConfig| self.trace(config);
         let film = Film {
@@ -103,12 +113,13 @@ impl Given {
             traces: &traces,
             run: None,
         };
-        let mut packed = GzEncoder::new(Vec::new(), Compression::best());
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         let written = film::error(scenario).is_none()
-            && film::write(&film, &Executor::new(threads), &mut packed).is_ok();
-        packed.finish().ok().filter(|_| written)
+            && film::write(&film, &Executor::new(threads), &mut encoder).is_ok();
+        encoder.finish().ok().filter(|_| written)
     }
 
+    /// Opens a trace, whose path is relative to the scenario file.
     pub fn trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
         self.traces
             .open(&self.file.with_file_name(&config.file), config)

@@ -1,9 +1,12 @@
-//! lbsim: a simulator of distributed load balancers.
+//! The `lbsim` command line: a simulator of distributed load balancers.
+//!
+//! The crate is also a library, so that [`main_with`] can build the same program with custom
+//! policies.
 
 #![warn(
     clippy::print_stderr,
     clippy::print_stdout,
-    reason = "they panic: see `terminal`"
+    reason = "these macros panic on a closed pipe; use the `terminal` module"
 )]
 
 mod commands;
@@ -20,8 +23,10 @@ use std::process::ExitCode;
 use lbsim_analysis::CUSTOM_POLICIES;
 use policy::CustomPolicy;
 
-/// The program `lbsim` with more policies, which scenario and sweep files name like the built-in ones. Returns its exit code.
-/// The guide is `docs/custom-policy.md`.
+/// Runs the `lbsim` command line with additional policies, and returns its exit code.
+///
+/// Scenario and sweep files refer to these policies by name, like the built-in ones. See
+/// `docs/custom-policy.md` for a guide.
 ///
 /// # Panics
 /// If two policies have the same name.

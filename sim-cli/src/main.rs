@@ -1,4 +1,4 @@
-//! The program `lbsim`.
+//! The `lbsim` binary, with the built-in policies only.
 
 fn main() -> std::process::ExitCode {
     lbsim_cli::main_with([])

@@ -1,4 +1,4 @@
-//! Simulates what a command asks for: with progress, until a signal, from where it was stopped.
+//! Runs simulations for commands: shows the progress, stops on a signal, and reports errors.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use sim_core::report::{Inputs, Results};
 use crate::terminal::progress::{while_running, while_searching};
 use crate::terminal::{say, signals};
 
-/// An error of a folder of results.
+/// Converts a storage error into a command failure. A temporary error gets a hint about resuming.
 pub fn failed(error: StoreError) -> CliError {
     let mut failure = CliError::from(error);
     if failure.code == EXIT_TEMPORARY {
@@ -28,6 +28,7 @@ pub fn failed(error: StoreError) -> CliError {
     failure
 }
 
+/// Plans a sweep file, and formats its errors for the terminal.
 pub fn planned_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, CliError> {
     parse_sweep(file, text, overrides).map_err(
         |PlanErrors {
@@ -38,18 +39,19 @@ pub fn planned_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<P
     )
 }
 
-/// The same, with the errors.
+/// Plans the sweep file at `file`, whose content is `text`. If it is in fact a scenario file, the
+/// error says so.
 pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, PlanErrors> {
-    let folder = file.parent().unwrap_or(Path::new(""));
+    let directory = file.parent().unwrap_or(Path::new(""));
     let (sweep, overrides) = (Some(text.to_owned()), overrides.to_vec());
     let inputs = Inputs {
         sweep,
         overrides,
         ..Inputs::default()
     };
-    Plan::of_sweep(inputs, folder, custom_policies()).map_err(|wrong| {
+    Plan::of_sweep(inputs, directory, custom_policies()).map_err(|plan_errors| {
         if is_sweep(text) || !has_any(text, &["servers"]) {
-            return wrong;
+            return plan_errors;
         }
         let file = name(file);
         let fix = format!(
@@ -61,12 +63,12 @@ pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Pla
                 origin: Origin::Overlay,
                 ..error
             }],
-            ..wrong
+            ..plan_errors
         }
     })
 }
 
-/// Makes the runs of a task.
+/// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.
 pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
     let Task {
         plan,
@@ -76,7 +78,8 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
     } = *task;
     out.map_or(Ok(()), |out| folder::open(out, plan))
         .map_err(failed)?;
-    let ended = signals::catch(&executor.stop)?;
+    let interruption = signals::catch(&executor.stop)?;
+    // A task with a run cache is one step of a search, whose total length is unknown.
     let runs = match task.earlier {
         Some(_) if !is_quiet => while_searching(&executor.progress, || task.run()),
         _ => while_running(&executor.progress, is_quiet, || task.run()),
@@ -86,12 +89,12 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
         if out.is_some() {
             say("stopped: what was finished is kept, and the same command goes on from there");
         }
-        return Err(ended());
+        return Err(interruption());
     }
     Ok(runs)
 }
 
-/// The results of a scenario like that of a task.
+/// Simulates a variant of a task's scenario, with the same input files and number of threads.
 pub fn simulate_like(task: &Task<'_>, scenario: Scenario) -> Result<Results, CliError> {
     let Plan { inputs, path, .. } = task.plan;
     let inputs = Inputs {

@@ -5,6 +5,7 @@ use std::{fs, thread};
 use bench_harness::sweep::identity::ENGINE;
 use serde::Serialize;
 
+/// The properties of the machine and the build that affect measured times.
 #[derive(Debug, Serialize)]
 pub struct Machine {
     /// The model name of the processor. Known on Linux only.
@@ -12,13 +13,14 @@ pub struct Machine {
     cores: u32,
     target: &'static str,
     compiler: &'static str,
-    /// Whether this is a release build. Times of other builds say little.
+    /// Whether this is a release build. Times from other builds are not meaningful.
     release: bool,
     /// The version of lbsim and a digest of the source of its engine.
     engine: &'static str,
 }
 
 impl Machine {
+    /// Describes the current machine and build.
     pub fn detect() -> Self {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let model = cpuinfo
@@ -35,7 +37,7 @@ impl Machine {
     }
 }
 
-/// The number of threads that this process can run in parallel.
+/// Returns the number of threads that this process can run in parallel.
 pub fn cores() -> u32 {
     thread::available_parallelism().map_or(1, |cores| cores.get() as u32)
 }

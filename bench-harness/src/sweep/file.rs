@@ -1,7 +1,7 @@
-//! The sweep file: the base scenario, the axes, the rules that select points, the number of replications.
+//! Parses a sweep file: the base scenario, the axes, and the rules that select points.
 //!
-//! It is read with the functions that read a scenario, so its errors look the same. Values of the axes are not checked
-//! here: they are laid over the base scenario, which is then checked.
+//! It uses the same reader as scenario files, so its errors look the same. The values of the axes
+//! are checked later, when the plan applies them to the base scenario.
 
 use std::sync::LazyLock;
 
@@ -16,59 +16,71 @@ use sim_core::document::{
 };
 use sim_core::report::columns::{METRICS, Metric, metric};
 
-use super::plan::Checked;
+use crate::error::Checked;
 
-/// The axis of policies, and the key by which rules select the policy of a point.
+/// The key of the policy axis. Rules can use it to select a policy even if there is no such axis.
 pub const POLICY: &str = "policy";
 
+/// A parsed sweep file.
 #[derive(Clone, Debug, Default)]
 pub struct SweepFile {
+    /// The name of the sweep, which is also the default name of its results directory.
     pub name: String,
-    /// Path of the base scenario, relative to the sweep file.
+    /// The path of the base scenario, relative to the sweep file, and where the file states it.
     pub base: Option<(String, Place)>,
-    /// Keys with one value each, laid over the base in every point: `seed`, `replications` ..., then `[set]`.
-    pub settings: Vec<Keyed>,
-    /// Those of `[axes]`, then one for each `[[zip]]`. The first varies slowest.
+    /// Keys with one value each that override the base scenario in every point: the top-level keys
+    /// such as `seed`, followed by those of `[set]`.
+    pub settings: Vec<KeyValues>,
+    /// One axis for each key of `[axes]`, then one for each `[[zip]]`. The first varies slowest.
     pub axes: Vec<Axis>,
+    /// If there are any, a point is kept only if it matches at least one of these rules.
     pub include: Vec<Rule>,
+    /// A point is dropped if it matches any of these rules.
     pub exclude: Vec<Rule>,
+    /// Selects the points with which the others are compared.
     pub baseline: Option<Rule>,
-    /// Metrics of `points.csv` and `paired.csv`, as the file names them; none: all.
+    /// The metrics for `points.csv` and `paired.csv`, in the order of the file. Empty means all.
     pub metrics: Vec<(&'static Metric, Place)>,
 }
 
-/// Keys that change together, with equally many values.
+/// One dimension of a sweep.
 #[derive(Clone, Debug)]
 pub struct Axis {
-    pub keys: Vec<Keyed>,
-    /// On the axis `policy`: the labels of the policies that each value names, distinct within the sweep.
+    /// The keys that vary together. All have the same number of values.
+    pub keys: Vec<KeyValues>,
+    /// For the policy axis, the labels of the policies in each value. Labels are unique in a sweep.
     pub policies: Option<Vec<Vec<String>>>,
 }
 
-/// A dotted key of the scenario and its values.
+/// A scenario key and the values that the sweep file lists for it.
 #[derive(Clone, Debug)]
-pub struct Keyed {
+pub struct KeyValues {
+    /// The dotted path of the key, such as `servers.0.capacity`.
     pub key: String,
+    /// The location of the key in the sweep file.
     pub key_place: Place,
+    /// The values, in the order of the file.
     pub values: Vec<Node>,
-    /// Each value as in the file, without quotes.
+    /// The canonical text of each value, without quotes. Rules match values by this text.
     pub texts: Vec<String>,
 }
 
-/// Selects the points that have one of the values of each key.
+/// An `include`, `exclude` or `baseline` rule. A point matches if it meets all conditions.
 #[derive(Clone, Debug)]
 pub struct Rule {
-    /// `include.0`, say.
+    /// The path of the rule in error messages, such as `include.0`.
     pub path: String,
+    /// The location of the rule in the sweep file.
     pub place: Place,
-    pub conditions: Vec<Keyed>,
+    /// A point meets a condition if its value for the key is one of the listed values.
+    pub conditions: Vec<KeyValues>,
 }
 
-/// Keys that belong to the sweep as a whole, at the top of the file.
-const WHOLE: [&str; 4] = ["replications", "replications_max", "seed", "target"];
+/// Scenario keys that may appear at the top level of a sweep file and apply to every point.
+const TOP_LEVEL_KEYS: [&str; 4] = ["replications", "replications_max", "seed", "target"];
 
-/// Keys of a scenario that a sweep cannot set or vary, and why.
-const EXCLUDED: [(&str, &str); 6] = [
+/// Scenario keys that `[set]` and the axes must not contain, each with its error message.
+const FORBIDDEN_KEYS: [(&str, &str); 6] = [
     (
         "replications",
         "holds for the whole sweep: write it at the top of the file",
@@ -87,7 +99,7 @@ const EXCLUDED: [(&str, &str); 6] = [
 ];
 
 impl Axis {
-    /// An axis whose values are only names: what stands behind them is not in a file.
+    /// Creates an axis whose values are only labels, for scenarios that were built in code.
     pub(super) fn named(key: &str, names: impl Iterator<Item = String>) -> Self {
         let place = Place {
             text: Text::BuiltIn,
@@ -98,7 +110,7 @@ impl Axis {
             value: Value::Text(name),
         };
         let values = names.map(node).collect();
-        let keys = vec![Keyed::new(key.to_owned(), place.clone(), values)];
+        let keys = vec![KeyValues::new(key.to_owned(), place.clone(), values)];
         Self {
             keys,
             policies: None,
@@ -106,9 +118,9 @@ impl Axis {
     }
 }
 
-impl Keyed {
+impl KeyValues {
     fn new(key: String, key_place: Place, values: Vec<Node>) -> Self {
-        let texts = values.iter().map(text_of).collect();
+        let texts = values.iter().map(canonical_text).collect();
         let key = with_policy(&key);
         Self {
             key,
@@ -118,8 +130,8 @@ impl Keyed {
         }
     }
 
-    /// The same with the elements of its value, if that is a list.
-    fn with_elements(self) -> Self {
+    /// If the single value is a list, replaces it with the elements of the list.
+    fn expand_list(self) -> Self {
         match self.values[0].value.clone() {
             Value::List(values) => Self::new(self.key, self.key_place, values),
             _ => self,
@@ -128,7 +140,10 @@ impl Keyed {
 }
 
 impl SweepFile {
-    /// What can be read is returned with its errors, so that the errors of the points can be found too.
+    /// Parses the text of a sweep file. Only invalid TOML is an `Err`.
+    ///
+    /// Other errors are returned together with the readable part of the file, so that the caller
+    /// can report the errors of the points in the same pass.
     pub fn parse(source: &str) -> Checked<(Self, Vec<ConfigError>)> {
         let root = parse_file(source, Text::Overlay)?;
         let mut reader = SettingsReader::new(
@@ -138,21 +153,22 @@ impl SweepFile {
                 ..Texts::default()
             },
         );
-        let file = read(&mut reader, &root, source);
+        let file = read_sweep(&mut reader, &root, source);
         let mut errors = reader.errors;
         for error in &mut errors {
-            // A missing key has no place, but it is missing in this file.
+            // The error for a missing key has no location, so its origin must be set here.
             error.origin = Origin::Overlay;
         }
         Ok((file, errors))
     }
 
-    pub fn keys(&self) -> impl Iterator<Item = &Keyed> {
+    /// Returns the keys of all axes.
+    pub fn keys(&self) -> impl Iterator<Item = &KeyValues> {
         self.axes.iter().flat_map(|axis| &axis.keys)
     }
 }
 
-/// The documentation of all keys.
+/// Returns the documentation of the keys of a sweep file.
 pub fn documented() -> Vec<Key> {
     static KEYS: LazyLock<Vec<KeyDescription>> =
         LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
@@ -169,19 +185,19 @@ pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: ErrorMessag
     }
 }
 
-fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile {
+fn read_sweep(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile {
     let mut top = Section::root(root);
     let name = top
-        .need(reader, "name", "\"my-sweep\"", name)
+        .need(reader, "name", "\"my-sweep\"", read_name)
         .unwrap_or_default();
     let base = top.need(reader, "base", "\"scenario.toml\"", |reader, item| {
         Some((text(reader, item)?, item.node.place.clone()))
     });
     let mut settings = Vec::new();
-    for key in WHOLE {
+    for key in TOP_LEVEL_KEYS {
         let item = top.get(reader, key);
         if let (Some(item), Some(key_place)) = (item, reader.key_place(key)) {
-            settings.push(Keyed::new(
+            settings.push(KeyValues::new(
                 key.to_owned(),
                 key_place,
                 vec![item.node.clone()],
@@ -189,38 +205,40 @@ fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile
         }
     }
     if let Some(item) = top.get(reader, "set") {
-        settings.extend(settable(reader, &item, source));
+        settings.extend(read_settable_keys(reader, &item, source));
     }
-    let mut axes: Vec<Vec<Keyed>> = Vec::new();
+    let mut axes: Vec<Vec<KeyValues>> = Vec::new();
     if let Some(item) = top.get(reader, "axes") {
         axes.extend(
-            keys_with_lists(reader, &item, source)
+            read_axis_keys(reader, &item, source)
                 .into_iter()
                 .map(|key| vec![key]),
         );
     }
     for item in top.read(reader, "zip", list).unwrap_or_default() {
-        let keys = keys_with_lists(reader, &item, source);
-        axes.extend(Some(equally_long(reader, keys)).filter(|keys| !keys.is_empty()));
+        let keys = read_axis_keys(reader, &item, source);
+        axes.extend(Some(equalize_lengths(reader, keys)).filter(|keys| !keys.is_empty()));
     }
     let mut rules = |reader: &mut SettingsReader<'_>, key| {
         let items = top.read(reader, key, list).unwrap_or_default();
         items
             .iter()
-            .filter_map(|item| rule(reader, item, source))
+            .filter_map(|item| read_rule(reader, item, source))
             .collect()
     };
     let (include, exclude) = (rules(reader, "include"), rules(reader, "exclude"));
     let baseline = top
         .get(reader, "baseline")
-        .and_then(|item| rule(reader, &item, source));
-    let metrics = top.read(reader, "metrics", metrics).unwrap_or_default();
+        .and_then(|item| read_rule(reader, &item, source));
+    let metrics = top
+        .read(reader, "metrics", read_metrics)
+        .unwrap_or_default();
     top.close(reader);
     check_axes(&mut reader.errors, &axes, &settings);
     let axes = axes
         .into_iter()
         .map(|keys| Axis {
-            policies: labels(&keys),
+            policies: policy_labels(&keys),
             keys,
         })
         .collect();
@@ -236,9 +254,9 @@ fn read(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile
     }
 }
 
-fn name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
+fn read_name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     let name = text(reader, item)?;
-    // The results are in `out/NAME`.
+    // The name becomes a directory: `out/NAME`.
     if !is_name(&name) || name.starts_with('.') {
         let message = ErrorMessage::new("is no name")
             .allowed("1 to 100 letters, digits, - _ ., not starting with a dot");
@@ -249,15 +267,19 @@ fn name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     Some(name)
 }
 
-/// The entries of a table whose keys are dotted keys of the scenario, with or without quotes.
-fn dotted(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Option<Vec<Keyed>> {
+/// Reads a table whose keys are dotted scenario keys, with or without quotes.
+fn read_dotted_keys(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+    source: &str,
+) -> Option<Vec<KeyValues>> {
     let Value::Table(entries) = &item.node.value else {
         reader.refuse_type(item, "a table of keys of the scenario");
         return None;
     };
-    let mut found = Vec::new();
-    flatten("", entries, source, &mut found);
-    found.retain(|Keyed { key, key_place, .. }| {
+    let mut keys = Vec::new();
+    flatten("", entries, source, &mut keys);
+    keys.retain(|KeyValues { key, key_place, .. }| {
         let usable = segments(key).is_some();
         if !usable {
             let message = ErrorMessage::new("not a key")
@@ -270,11 +292,12 @@ fn dotted(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Opt
         }
         usable
     });
-    Some(found)
+    Some(keys)
 }
 
-/// Without quotes, a dotted key makes tables in tables. A table in braces is a value.
-fn flatten(path: &str, entries: &[Entry], source: &str, found: &mut Vec<Keyed>) {
+/// Turns the nested tables that TOML makes of an unquoted dotted key back into a dotted key. An
+/// inline table in braces remains a single value.
+fn flatten(path: &str, entries: &[Entry], source: &str, keys: &mut Vec<KeyValues>) {
     for Entry {
         key,
         key_place,
@@ -284,31 +307,44 @@ fn flatten(path: &str, entries: &[Entry], source: &str, found: &mut Vec<Keyed>) 
         let key = join(path, key);
         let start = node.place.span.start.min(source.len());
         match &node.value {
-            Value::Table(below) if !source[start..].starts_with('{') => {
-                flatten(&key, below, source, found);
+            Value::Table(children) if !source[start..].starts_with('{') => {
+                flatten(&key, children, source, keys);
             }
-            _ => found.push(Keyed::new(key, key_place.clone(), vec![node.clone()])),
+            _ => keys.push(KeyValues::new(key, key_place.clone(), vec![node.clone()])),
         }
     }
 }
 
-/// The entries of a table that a sweep may set or vary.
-fn settable(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Vec<Keyed> {
-    let mut entries = dotted(reader, item, source).unwrap_or_default();
-    entries.retain(|Keyed { key, key_place, .. }| {
-        let excluded = EXCLUDED.iter().find(|(excluded, _)| covers(excluded, key));
-        reader.errors.extend(
-            excluded.map(|(_, why)| sweep_error(key, Some(key_place), ErrorMessage::new(*why))),
-        );
-        excluded.is_none()
+/// Reads a table of scenario keys, and rejects those that a sweep must not set or vary.
+fn read_settable_keys(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+    source: &str,
+) -> Vec<KeyValues> {
+    let mut entries = read_dotted_keys(reader, item, source).unwrap_or_default();
+    entries.retain(|KeyValues { key, key_place, .. }| {
+        let forbidden = FORBIDDEN_KEYS
+            .iter()
+            .find(|(forbidden, _)| covers(forbidden, key));
+        reader
+            .errors
+            .extend(forbidden.map(|(_, message)| {
+                sweep_error(key, Some(key_place), ErrorMessage::new(*message))
+            }));
+        forbidden.is_none()
     });
     entries
 }
 
-fn keys_with_lists(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Vec<Keyed> {
-    let mut keys = settable(reader, item, source);
+/// Reads a table of scenario keys, each of which must have a non-empty list of values.
+fn read_axis_keys(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+    source: &str,
+) -> Vec<KeyValues> {
+    let mut keys = read_settable_keys(reader, item, source);
     keys.retain(
-        |Keyed {
+        |KeyValues {
              key, values, texts, ..
          }| {
             let item = Item {
@@ -333,21 +369,22 @@ fn keys_with_lists(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &st
             }
         },
     );
-    keys.into_iter().map(Keyed::with_elements).collect()
+    keys.into_iter().map(KeyValues::expand_list).collect()
 }
 
-/// The keys of a `[[zip]]`, cut to the shortest list: so the errors of their points are found too.
-fn equally_long(reader: &mut SettingsReader<'_>, mut keys: Vec<Keyed>) -> Vec<Keyed> {
+/// Checks that the lists of a `[[zip]]` have the same length. Truncates them to the shortest one,
+/// so that the points can still be checked for further errors.
+fn equalize_lengths(reader: &mut SettingsReader<'_>, mut keys: Vec<KeyValues>) -> Vec<KeyValues> {
     let shortest = keys.iter().map(|key| key.values.len()).min().unwrap_or(0);
     if let Some((first, rest)) = keys.split_first() {
         for key in rest
             .iter()
             .filter(|key| key.values.len() != first.values.len())
         {
-            let (found, needed) = (key.values.len(), first.values.len());
-            let s = if found == 1 { "" } else { "s" };
+            let (actual, expected) = (key.values.len(), first.values.len());
+            let plural = if actual == 1 { "" } else { "s" };
             let message = ErrorMessage::new(format!(
-                "has {found} value{s}, and `{}` has {needed}",
+                "has {actual} value{plural}, and `{}` has {expected}",
                 first.key
             ))
             .allowed("lists of equal length: their values belong together one by one");
@@ -363,9 +400,9 @@ fn equally_long(reader: &mut SettingsReader<'_>, mut keys: Vec<Keyed>) -> Vec<Ke
     keys
 }
 
-fn rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Option<Rule> {
+fn read_rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Option<Rule> {
     let (path, place) = (item.path.clone(), item.node.place.clone());
-    let entries = dotted(reader, item, source)?;
+    let entries = read_dotted_keys(reader, item, source)?;
     if entries.is_empty() {
         let message =
             ErrorMessage::new("says nothing").help("name at least one axis and its value");
@@ -374,7 +411,7 @@ fn rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Optio
             .push(sweep_error(&path, Some(&place), message));
         return None;
     }
-    let conditions = entries.into_iter().map(Keyed::with_elements).collect();
+    let conditions = entries.into_iter().map(KeyValues::expand_list).collect();
     Some(Rule {
         path,
         place,
@@ -382,7 +419,7 @@ fn rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Optio
     })
 }
 
-fn metrics(
+fn read_metrics(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
 ) -> Option<Vec<(&'static Metric, Place)>> {
@@ -428,14 +465,14 @@ fn metrics(
     Some(chosen)
 }
 
-/// Finds axes that undo each other or a setting, and values that are listed twice.
-fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<Keyed>], settings: &[Keyed]) {
-    let mut refuse = |key: &Keyed, place: &Place, problem: &str, fix: &str| {
+/// Reports axes that override each other or a fixed setting, and values that are listed twice.
+fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: &[KeyValues]) {
+    let mut report = |key: &KeyValues, place: &Place, problem: &str, fix: &str| {
         errors.push(
             sweep_error(&key.key, Some(place), ErrorMessage::new(problem.to_owned())).fix(fix),
         );
     };
-    let keys: Vec<&Keyed> = axes.iter().flatten().collect();
+    let keys: Vec<&KeyValues> = axes.iter().flatten().collect();
     for (i, key) in keys.iter().enumerate() {
         if let Some(other) = keys[..i].iter().find(|other| overlap(&other.key, &key.key)) {
             let problem = if other.key == key.key {
@@ -448,14 +485,14 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<Keyed>], settings: &[Ke
             };
             let fix = "an axis over whole tables says it all: \"policy\" = [\"random\", \
                        { two_choices = { choices = 3 } }]";
-            refuse(key, &key.key_place, &problem, fix);
+            report(key, &key.key_place, &problem, fix);
         }
     }
     for key in settings {
         if let Some(axis) = keys.iter().find(|axis| covers(&axis.key, &key.key)) {
             let problem = format!("has no effect: the axis `{}` replaces it", axis.key);
             let fix = "leave it out, or write it into the values of the axis";
-            refuse(key, &key.key_place, &problem, fix);
+            report(key, &key.key_place, &problem, fix);
         }
     }
     for axis in axes {
@@ -463,44 +500,47 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<Keyed>], settings: &[Ke
         for (i, value) in axis[0].values.iter().enumerate() {
             if (0..i).any(|earlier| texts(earlier).eq(texts(i))) {
                 let fix = "leave it out: it would give the same points again";
-                refuse(&axis[0], &value.place, "is listed twice", fix);
+                report(&axis[0], &value.place, "is listed twice", fix);
             }
         }
     }
 }
 
+/// Returns whether two dotted keys are equal, or one contains the other.
 pub(super) fn overlap(a: &str, b: &str) -> bool {
     covers(a, b) || covers(b, a)
 }
 
-/// The text of a value in tables. Equal values have equal texts.
-fn text_of(node: &Node) -> String {
+/// Returns the canonical text of a value, which is the same for all spellings of the value.
+fn canonical_text(node: &Node) -> String {
     match &node.value {
         Value::Text(text) => text.clone(),
         value => value.to_string(),
     }
 }
 
-/// On the axis `policy`, the labels of the policies of each value: the second `random` is `random-2`.
-fn labels(keys: &[Keyed]) -> Option<Vec<Vec<String>>> {
+/// Returns the labels of the policies in each value of the policy axis, or `None` for any other
+/// axis. Repeated names are numbered: the second `random` is `random-2`.
+fn policy_labels(keys: &[KeyValues]) -> Option<Vec<Vec<String>>> {
     let axis = keys.iter().find(|key| key.key == POLICY)?;
-    let named: Vec<Vec<&str>> = axis.values.iter().map(policies).collect();
-    let mut labels = distinct(named.iter().flatten().copied()).into_iter();
+    let names_by_value: Vec<Vec<&str>> = axis.values.iter().map(policy_names).collect();
+    let mut labels = distinct(names_by_value.iter().flatten().copied()).into_iter();
     Some(
-        named
+        names_by_value
             .iter()
             .map(|names| labels.by_ref().take(names.len()).collect())
             .collect(),
     )
 }
 
-fn policies(node: &Node) -> Vec<&str> {
+/// Returns the names of the policies in one value of the policy axis.
+fn policy_names(node: &Node) -> Vec<&str> {
     match &node.value {
         Value::Text(name) => vec![name],
-        Value::List(nodes) => nodes.iter().flat_map(policies).collect(),
+        Value::List(nodes) => nodes.iter().flat_map(policy_names).collect(),
         Value::Table(entries) => {
             let names = entries.iter().map(|entry| match entry.key.as_str() {
-                "preset" => policies(&entry.node),
+                "preset" => policy_names(&entry.node),
                 name => vec![name],
             });
             names.flatten().collect()
@@ -531,12 +571,12 @@ mod tests {
             let Value::Table(entries) = root.value else {
                 panic!("a table")
             };
-            assert_eq!(text_of(&entries[0].node), expected);
+            assert_eq!(canonical_text(&entries[0].node), expected);
         }
     }
 
     #[test]
-    fn policies_are_labelled_by_their_names() {
+    fn policies_are_labeled_by_their_names() {
         let text = "axes.policy = [[\"random\", \"envoy_maglev\"], \"yarp_p2c\", \
                     { preset = [\"yarp_p2c\", \"finagle_p2c\"], random = {} }]\n";
         let (file, _) = SweepFile::parse(text).expect("TOML");
@@ -552,10 +592,10 @@ mod tests {
     fn exactly_the_keys_that_are_read_are_documented() {
         let (_, errors) = SweepFile::parse("other = 1").expect("TOML");
         let unknown = errors.into_iter().find(|error| error.key == "other");
-        let read = unknown
+        let accepted = unknown
             .and_then(|error| error.allowed)
             .expect("the keys that there are");
         let documented: Vec<&str> = documented().iter().map(|key| key.path).collect();
-        assert_eq!(read, documented.join(", "));
+        assert_eq!(accepted, documented.join(", "));
     }
 }

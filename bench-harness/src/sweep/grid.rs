@@ -1,6 +1,7 @@
-//! Combinations of the axes, and the rules that select points from them.
+//! Enumerates the combinations of the axes of a sweep, and applies the rules that select points.
 //!
-//! Combinations are numbered; the value of the last axis changes fastest. Points are in this order.
+//! Combinations are numbered like the iterations of nested loops: the last axis changes fastest.
+//! Points have the same order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,17 +9,44 @@ use sim_core::base::text::unique;
 use sim_core::config::{ConfigError, ErrorMessage, Origin};
 use sim_core::document::{Node, did_you_mean, with_policy};
 
-use super::file::{Keyed, POLICY, Rule, SweepFile, overlap, sweep_error};
-use super::plan::{Checked, PlannedPoint};
+use super::file::{KeyValues, POLICY, Rule, SweepFile, overlap, sweep_error};
+use crate::error::Checked;
 
-/// More combinations than this are a mistake.
-const COMBINATIONS_MAX: u64 = 1_000_000;
-/// Most points that an error names.
-const SHOWN_MAX: usize = 5;
-/// Most errors of points that are reported.
-const ERRORS_MAX: usize = 50;
+/// A sweep with more combinations than this is rejected as a likely mistake.
+const MAX_COMBINATIONS: u64 = 1_000_000;
+/// The maximum number of points that an error message gives as examples.
+const MAX_EXAMPLES: usize = 5;
+/// The maximum number of distinct scenario errors that are reported for a sweep.
+const MAX_ERRORS: usize = 50;
+
+/// One combination of the axes with one policy: a row of `points.csv`.
+#[derive(Clone, Debug)]
+pub struct PlannedPoint {
+    /// The number of the combination.
+    pub combination: u64,
+    /// The index of the policy in the scenario.
+    pub policy: u32,
+    /// The label of the policy, which is unique in the sweep.
+    pub label: String,
+    /// The index of the run spec that produces the results of this point.
+    pub spec: u32,
+    /// The index of the point that this one is compared with. A baseline refers to itself.
+    pub baseline: Option<u32>,
+}
+
+/// The policy of a point that is matched against a rule.
+#[derive(Clone, Copy)]
+enum PolicyMatch<'a> {
+    /// The policy has this label.
+    Label(&'a str),
+    /// The policy is not known yet and is assumed to match.
+    Any,
+    /// The policy is not known yet and is assumed not to match.
+    Never,
+}
 
 impl SweepFile {
+    /// Returns the number of combinations, or an error if there are too many.
     pub(super) fn combinations(&self) -> Checked<u64> {
         let lengths = self
             .axes
@@ -26,19 +54,19 @@ impl SweepFile {
             .map(|axis| axis.keys[0].values.len() as u64);
         let product = lengths.clone().try_fold(1_u64, u64::checked_mul);
         product
-            .filter(|product| *product <= COMBINATIONS_MAX)
+            .filter(|product| *product <= MAX_COMBINATIONS)
             .ok_or_else(|| {
                 let lengths: Vec<String> = lengths.map(|length| length.to_string()).collect();
                 let message =
                     ErrorMessage::new(format!("{} combinations are too many", lengths.join(" x ")))
-                        .allowed(format!("up to {COMBINATIONS_MAX}"))
+                        .allowed(format!("up to {MAX_COMBINATIONS}"))
                         .help("let keys move together with [[zip]], or make several sweeps");
                 let place = self.keys().next().map(|key| &key.key_place);
                 vec![sweep_error("axes", place, message)]
             })
     }
 
-    /// The number of the value on each axis.
+    /// Returns, for each axis, the index of its value in a combination.
     pub fn values(&self, combination: u64) -> Vec<usize> {
         let mut rest = combination as usize;
         let mut values = vec![0; self.axes.len()];
@@ -49,7 +77,7 @@ impl SweepFile {
         values
     }
 
-    /// Each key of the axes with the text of its value.
+    /// Returns each key of the axes with the text of its value in a combination.
     pub fn coordinates(&self, combination: u64) -> impl Iterator<Item = (&str, &str)> {
         self.axes
             .iter()
@@ -61,58 +89,67 @@ impl SweepFile {
             })
     }
 
-    /// The labels of the policies of a combination, if there is an axis `policy`.
+    /// Returns the labels of the policies of a combination, or `None` if there is no policy axis.
     pub(super) fn policies(&self, values: &[usize]) -> Option<&[String]> {
         let mut axes = self.axes.iter().zip(values);
         axes.find_map(|(axis, value)| axis.policies.as_ref()?.get(*value).map(Vec::as_slice))
     }
 
-    /// Whether a rule selects a point. `unknown` answers for its policy if that is not known yet.
-    fn selects(&self, rule: &Rule, values: &[usize], policy: Option<&str>, unknown: bool) -> bool {
-        rule.conditions.iter().all(|Keyed { key, texts, .. }| {
+    /// Returns whether a rule matches the point with these value indices and this policy.
+    fn matches(&self, rule: &Rule, values: &[usize], policy: PolicyMatch<'_>) -> bool {
+        rule.conditions.iter().all(|KeyValues { key, texts, .. }| {
             let has = |text: &str| texts.iter().any(|wanted| wanted == text);
+            let has_policy = match policy {
+                PolicyMatch::Label(label) => has(label),
+                PolicyMatch::Any => true,
+                PolicyMatch::Never => false,
+            };
             let mut axes = self.axes.iter().zip(values);
             axes.any(|(axis, value)| {
                 axis.keys
                     .iter()
                     .any(|k| k.key == *key && has(&k.texts[*value]))
-            }) || key == POLICY && policy.map_or(unknown, has)
+            }) || key == POLICY && has_policy
         })
     }
 
-    /// Whether the rules leave a point; without a policy, whether they may leave any of the combination.
+    /// Returns whether the rules keep a point. Without a policy, returns whether they may keep any
+    /// point of the combination.
     pub(super) fn keeps(&self, values: &[usize], policy: Option<&str>) -> bool {
-        let any = |rules: &[Rule], unknown| {
-            rules
-                .iter()
-                .any(|rule| self.selects(rule, values, policy, unknown))
+        let any_matches = |rules: &[Rule], if_unknown| {
+            let policy = policy.map_or(if_unknown, PolicyMatch::Label);
+            rules.iter().any(|rule| self.matches(rule, values, policy))
         };
-        (self.include.is_empty() || any(&self.include, true)) && !any(&self.exclude, false)
+        (self.include.is_empty() || any_matches(&self.include, PolicyMatch::Any))
+            && !any_matches(&self.exclude, PolicyMatch::Never)
     }
 
-    /// Sets, for each point, the point that it is compared with: equal in everything that `baseline` does not name.
+    /// Assigns each point its baseline: the point that matches the `baseline` rule and is equal in
+    /// all keys that the rule does not name.
     pub(super) fn set_baselines(&self, points: &mut [PlannedPoint]) -> Checked<()> {
         let Some(rule) = &self.baseline else {
             return Ok(());
         };
-        let names = |key: &str| {
+        let condition_on = |key: &str| {
             rule.conditions
                 .iter()
                 .find(|condition| condition.key == key)
         };
-        let by_label = names(POLICY)
+        let by_label = condition_on(POLICY)
             .is_some_and(|condition| points.iter().any(|p| condition.texts.contains(&p.label)));
-        let rest = |point: &PlannedPoint| {
+        // A point and its baseline have the same group key.
+        let group_key = |point: &PlannedPoint| {
             let axes = self.axes.iter().zip(self.values(point.combination));
-            let free = axes.filter(|(axis, _)| axis.keys.iter().all(|k| names(&k.key).is_none()));
+            let free =
+                axes.filter(|(axis, _)| axis.keys.iter().all(|k| condition_on(&k.key).is_none()));
             let free: Vec<usize> = free.map(|(_, value)| value).collect();
             (free, (!by_label).then_some(point.policy))
         };
         let mut baselines = BTreeMap::new();
         for (number, point) in (0..).zip(points.iter()) {
             let values = self.values(point.combination);
-            if self.selects(rule, &values, Some(&point.label), false)
-                && baselines.insert(rest(point), number).is_some()
+            if self.matches(rule, &values, PolicyMatch::Label(&point.label))
+                && baselines.insert(group_key(point), number).is_some()
             {
                 let message = ErrorMessage::new("fits several points")
                     .help("name the other keys of its [[zip]] too");
@@ -120,7 +157,7 @@ impl SweepFile {
             }
         }
         if baselines.is_empty() {
-            let named = |point: &PlannedPoint| {
+            let describe = |point: &PlannedPoint| {
                 let axes = self
                     .coordinates(point.combination)
                     .filter(|(key, _)| *key != POLICY);
@@ -131,21 +168,24 @@ impl SweepFile {
                     .collect::<Vec<_>>()
                     .join(" and ")
             };
-            let there: BTreeSet<String> = points.iter().map(named).collect();
-            let there: Vec<String> = there.into_iter().take(SHOWN_MAX).collect();
+            let examples: BTreeSet<String> = points.iter().map(describe).collect();
+            let examples: Vec<String> = examples.into_iter().take(MAX_EXAMPLES).collect();
             let message = ErrorMessage::new("matches no point")
-                .allowed(format!("for example {}", there.join(", or ")));
+                .allowed(format!("for example {}", examples.join(", or ")));
             return Err(vec![sweep_error("baseline", Some(&rule.place), message)]);
         }
         for point in points {
-            point.baseline = baselines.get(&rest(point)).copied();
+            point.baseline = baselines.get(&group_key(point)).copied();
         }
         Ok(())
     }
 }
 
-/// Overrides of the command line that an axis would undo.
-pub(super) fn undone(file: &SweepFile, overrides: &[(String, String)]) -> Vec<ConfigError> {
+/// Returns an error for each command-line override that an axis would replace.
+pub(super) fn check_overrides(
+    file: &SweepFile,
+    overrides: &[(String, String)],
+) -> Vec<ConfigError> {
     let clash = |(key, value): &(String, String)| {
         let axis = file
             .keys()
@@ -165,72 +205,88 @@ pub(super) fn undone(file: &SweepFile, overrides: &[(String, String)]) -> Vec<Co
     overrides.iter().filter_map(clash).collect()
 }
 
-/// Errors of rules and points, gathered while all combinations are visited.
+/// An error in the scenarios of one or more combinations.
+struct RepeatedError {
+    error: ConfigError,
+    /// The number of combinations that have the error.
+    count: usize,
+    first_combination: u64,
+}
+
+/// Collects the errors of rules and scenarios while the plan visits all combinations.
 pub(super) struct ErrorList<'f> {
     file: &'f SweepFile,
-    /// The rules name only keys and values that exist. Otherwise they are not applied, to find the errors of all points.
-    are_rules_sound: bool,
-    /// Labels of all policies, of excluded points too.
+    /// Whether the rules name only keys and values that exist. If not, they are ignored, so that
+    /// the errors of all points are found.
+    are_rules_valid: bool,
+    /// The labels of all policies, including those of excluded points.
     policies: BTreeSet<String>,
-    /// For each `include`, then each `exclude`, whether it selects a point.
+    /// For each `include` rule and then each `exclude` rule, whether it has matched a point.
     used: Vec<bool>,
-    /// Combinations whose scenario was made.
+    /// The combinations whose scenario has been parsed.
     visited: Vec<u64>,
-    /// Each error once, with the number of combinations that have it and the first of them.
-    found: Vec<(ConfigError, usize, u64)>,
+    scenario_errors: Vec<RepeatedError>,
 }
 
 impl<'f> ErrorList<'f> {
+    /// Creates an empty list for a sweep file.
     pub fn new(file: &'f SweepFile) -> Self {
         let mut errors = Self {
             file,
-            are_rules_sound: false,
+            are_rules_valid: false,
             policies: BTreeSet::new(),
             used: vec![false; file.include.len() + file.exclude.len()],
             visited: Vec::new(),
-            found: Vec::new(),
+            scenario_errors: Vec::new(),
         };
         let conditions = file
             .include
             .iter()
             .chain(&file.exclude)
             .flat_map(|r| &r.conditions);
-        let mut known = conditions.filter(|condition| condition.key != POLICY);
-        errors.are_rules_sound = known.all(|c| errors.check_condition("", c).is_empty());
+        let mut axis_conditions = conditions.filter(|condition| condition.key != POLICY);
+        errors.are_rules_valid = axis_conditions.all(|c| errors.check_condition("", c).is_empty());
         errors
     }
 
-    /// Whether the rules leave a point. Notes which of them select it.
+    /// Returns whether the rules keep a point, and records which of them match it.
     pub fn keeps(&mut self, values: &[usize], policy: Option<&str>) -> bool {
+        let policy_match = policy.map_or(PolicyMatch::Never, PolicyMatch::Label);
         let rules = self.file.include.iter().chain(&self.file.exclude);
         for (used, rule) in self.used.iter_mut().zip(rules) {
-            *used |= self.file.selects(rule, values, policy, false);
+            *used |= self.file.matches(rule, values, policy_match);
         }
         self.policies.extend(policy.map(str::to_owned));
-        !self.are_rules_sound || self.file.keeps(values, policy)
+        !self.are_rules_valid || self.file.keeps(values, policy)
     }
 
+    /// Records that the scenario of a combination was parsed, with these errors.
     pub fn visit(&mut self, combination: u64, errors: Vec<ConfigError>) {
         self.visited.push(combination);
         for error in errors {
-            let is_same = |(known, ..): &&mut (ConfigError, usize, u64)| {
+            let is_same = |RepeatedError { error: known, .. }: &&mut RepeatedError| {
                 known.origin == error.origin
                     && known.key == error.key
                     && (known.span == error.span || error.span.is_none())
             };
-            if let Some((_, count, _)) = self.found.iter_mut().find(is_same) {
-                *count += 1;
-            } else if self.found.len() < ERRORS_MAX {
-                self.found.push((error, 1, combination));
+            if let Some(repeated) = self.scenario_errors.iter_mut().find(is_same) {
+                repeated.count += 1;
+            } else if self.scenario_errors.len() < MAX_ERRORS {
+                self.scenario_errors.push(RepeatedError {
+                    error,
+                    count: 1,
+                    first_combination: combination,
+                });
             }
         }
     }
 
-    /// All errors of rules and points. `points` is the number of points.
+    /// Returns all errors of rules and scenarios. `points` is the number of points that were kept.
     pub fn errors(self, points: usize) -> Vec<ConfigError> {
-        let found = self.found.iter();
-        let mut errors: Vec<ConfigError> = found
-            .map(|(error, count, first)| self.named(error, *count, *first))
+        let mut errors: Vec<ConfigError> = self
+            .scenario_errors
+            .iter()
+            .map(|repeated| self.with_context(repeated))
             .collect();
         let SweepFile {
             include,
@@ -240,14 +296,14 @@ impl<'f> ErrorList<'f> {
         } = self.file;
         for (rule, used) in include.iter().chain(exclude).zip(&self.used) {
             let conditions = rule.conditions.iter();
-            let wrong = conditions.flat_map(|c| self.check_condition(&rule.path, c));
-            let wrong: Vec<ConfigError> = wrong.collect();
-            if wrong.is_empty() && !used {
+            let condition_errors = conditions.flat_map(|c| self.check_condition(&rule.path, c));
+            let condition_errors: Vec<ConfigError> = condition_errors.collect();
+            if condition_errors.is_empty() && !used {
                 let message = ErrorMessage::new("matches no point")
                     .help("each value exists, but no point has all of them: leave the rule out");
                 errors.push(sweep_error(&rule.path, Some(&rule.place), message));
             }
-            errors.extend(wrong);
+            errors.extend(condition_errors);
         }
         for condition in baseline.iter().flat_map(|rule| &rule.conditions) {
             errors.extend(self.check_condition("baseline", condition));
@@ -257,11 +313,11 @@ impl<'f> ErrorList<'f> {
             }
         }
         if errors.is_empty() && points == 0 {
-            let rule = include.first().or(exclude.first());
-            // `exclude` instead of `exclude.0`.
-            let key = rule.map_or("axes", |r| {
-                r.path.trim_end_matches(|c: char| !c.is_alphabetic())
-            });
+            let (key, rule) = match (include.first(), exclude.first()) {
+                (Some(rule), _) => ("include", Some(rule)),
+                (None, Some(rule)) => ("exclude", Some(rule)),
+                (None, None) => ("axes", None),
+            };
             let message =
                 ErrorMessage::new("the rules leave no point").help("exclude less, or include more");
             errors.push(sweep_error(key, rule.map(|rule| &rule.place), message));
@@ -269,15 +325,20 @@ impl<'f> ErrorList<'f> {
         errors
     }
 
-    /// Adds the values of other axes to an error that not all combinations with the value at its place have.
-    fn named(&self, error: &ConfigError, count: usize, first: u64) -> ConfigError {
-        let mut error = error.clone();
+    /// Returns the error with enough context to reproduce it.
+    ///
+    /// An error may point at one value of an axis but occur in only some of the combinations with
+    /// that value. The message then also names the values of the other axes in the first such
+    /// combination.
+    fn with_context(&self, repeated: &RepeatedError) -> ConfigError {
+        let mut error = repeated.error.clone();
         let axes = || self.file.axes.iter().enumerate();
         let span = error
             .span
             .clone()
             .filter(|_| error.origin == Origin::Overlay);
-        let place = span.and_then(|span| {
+        // The indices of the axis and of the value at which the error points.
+        let culprit = span.and_then(|span| {
             axes().find_map(|(i, axis)| {
                 let within = |value: &usize| {
                     let mut places = axis.keys.iter().map(|key| &key.values[*value].place.span);
@@ -287,28 +348,29 @@ impl<'f> ErrorList<'f> {
             })
         });
         let has_value = |combination: &&u64| {
-            place.is_none_or(|(axis, value)| self.file.values(**combination)[axis] == value)
+            culprit.is_none_or(|(axis, value)| self.file.values(**combination)[axis] == value)
         };
-        if count < self.visited.iter().filter(has_value).count() {
+        if repeated.count < self.visited.iter().filter(has_value).count() {
             let varied = axes()
-                .zip(self.file.values(first))
+                .zip(self.file.values(repeated.first_combination))
                 .filter(|((i, axis), _)| {
-                    place.is_none_or(|(own, _)| own != *i) && axis.keys[0].values.len() > 1
+                    culprit.is_none_or(|(culprit_axis, _)| culprit_axis != *i)
+                        && axis.keys[0].values.len() > 1
                 });
-            let named = varied.flat_map(|((_, axis), value)| {
+            let context = varied.flat_map(|((_, axis), value)| {
                 axis.keys
                     .iter()
                     .map(move |key| format!("{} = {}", key.key, key.texts[value]))
             });
-            let named = named.collect::<Vec<_>>().join(", ");
-            error.problem = format!("{} (with {named})", error.problem);
+            let context = context.collect::<Vec<_>>().join(", ");
+            error.problem = format!("{} (with {context})", error.problem);
         }
         error
     }
 
-    /// Errors of a key or values that no point has.
-    fn check_condition(&self, rule: &str, condition: &Keyed) -> Vec<ConfigError> {
-        let Keyed {
+    /// Returns errors if a condition of a rule names a key or a value that no point has.
+    fn check_condition(&self, rule: &str, condition: &KeyValues) -> Vec<ConfigError> {
+        let KeyValues {
             key,
             key_place,
             values,
@@ -337,7 +399,7 @@ impl<'f> ErrorList<'f> {
         let policies = self.policies.iter().filter(|_| key == POLICY);
         let known = axis.iter().flat_map(|axis| &axis.texts).chain(policies);
         let known = unique(known.map(String::as_str));
-        // If no scenario can be made, the policies are not known.
+        // If no scenario could be parsed, the policies are unknown and cannot be checked.
         let is_unknown = |text: &str| !known.is_empty() && !known.contains(&text);
         let unknown = texts
             .iter()
@@ -378,7 +440,7 @@ mod tests {
                 }
             }
         }
-        let found: Vec<String> = (0..file.combinations().expect("few"))
+        let actual: Vec<String> = (0..file.combinations().expect("few"))
             .filter(|combination| file.keeps(&file.values(*combination), None))
             .map(|combination| {
                 let keys = file
@@ -387,6 +449,6 @@ mod tests {
                 keys.collect::<Vec<_>>().join(" ")
             })
             .collect();
-        assert_eq!(found, expected);
+        assert_eq!(actual, expected);
     }
 }

@@ -1,62 +1,39 @@
-//! Ids of runs: digests of everything that results depend on, and of nothing else.
+//! Computes the IDs of runs. An ID is a digest of exactly the inputs that affect the results.
 //!
-//! So a run keeps its result when points are added to a sweep, and loses it when its scenario changes.
+//! A stored result therefore stays valid when points are added to a sweep, and is ignored once its
+//! scenario changes.
 
-use std::io::{self, Read};
-use std::path::Path;
 use std::sync::LazyLock;
 
-use sha2::{Digest as _, Sha256};
 use sim_core::config::{Arrivals, DrillConfig, FaultKind, PolicyConfig, Scenario};
 use sim_core::report::columns::METRICS;
 
-use crate::files;
+use crate::digest::{digest, file_digest};
 
-/// Version of the files of runs.
+/// The version of the format of journal entries. It is part of every ID.
 const SCHEMA: u32 = 6;
 
-/// Results of different engines are not mixed: the version, and a digest of the code.
+/// The version of lbsim and a digest of the engine's source. It is part of every ID, so results of
+/// different engines are never mixed.
 pub const ENGINE: &str = concat!(env!("CARGO_PKG_VERSION"), " ", env!("LBSIM_ENGINE"));
 
-/// The revision that was built, where the build names it.
+/// The revision that was built, if `LBSIM_COMMIT` was set at build time.
 pub const COMMIT: &str = match option_env!("LBSIM_COMMIT") {
     Some(commit) => commit,
     None => "unknown",
 };
 
-/// Digest of this program: nothing else tells whether the code of a policy of its own has changed.
-static PROGRAM: LazyLock<String> = LazyLock::new(|| {
+/// The digest of the running binary. It is the only way to detect a change to a custom policy.
+static BINARY_DIGEST: LazyLock<String> = LazyLock::new(|| {
     std::env::current_exe()
-        .and_then(|path| digest_of(&path))
+        .and_then(|path| file_digest(&path))
         .unwrap_or_default()
 });
 
-/// The first 128 bits of a SHA-256 digest, as 32 hexadecimal digits.
-pub fn digest(bytes: &[u8]) -> String {
-    digits(Sha256::new_with_prefix(bytes))
-}
-
-fn digits(digest: Sha256) -> String {
-    let bytes = digest.finalize()[..16].try_into().expect("16 bytes");
-    format!("{:032x}", u128::from_be_bytes(bytes))
-}
-
-/// The digest of a file that may be larger than memory.
-pub fn digest_of(path: &Path) -> io::Result<String> {
-    let mut file = files::open(path)?;
-    let (mut digest, mut buffer) = (Sha256::new(), vec![0; 1 << 16]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(digits(digest)),
-            length => digest.update(&buffer[..length]),
-        }
-    }
-}
-
-/// The id of a scenario with one policy; `trace` is the digest of its trace.
+/// Returns the ID of a scenario that has one policy. `trace` is the digest of its trace file.
 pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
     let mut canonical = scenario.clone();
-    // The name, the number of replications and expectations change no run.
+    // These settings do not affect the result of a run.
     "run".clone_into(&mut canonical.name);
     (canonical.replications, canonical.replications_max) = (1, 1);
     canonical.target.clear();
@@ -65,17 +42,17 @@ pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
     canonical.drill = DrillConfig::default();
     canonical.guessed.clear();
     let checks = |policy| scenario.balancer(policy).health.health_checks;
-    let asks = (0..scenario.policies.len())
+    let checks_send_requests = (0..scenario.policies.len())
         .filter_map(checks)
         .any(|checks| checks.are_requests());
     for fault in &mut canonical.faults {
         if let FaultKind::FailFast { passes_checks, .. } = &mut fault.kind {
-            // Checks that only connect always pass.
-            *passes_checks &= asks;
+            // A health check that only opens a connection passes regardless of this setting.
+            *passes_checks &= checks_send_requests;
         }
     }
     if let Arrivals::Trace(trace) = &mut canonical.workload.arrivals {
-        // Its content counts, not its path.
+        // The content of the trace matters, but its path does not.
         "trace.csv".clone_into(&mut trace.file);
         trace.rate = None;
         if trace.states_tokens() {
@@ -84,12 +61,12 @@ pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let is_custom = |policy: &PolicyConfig| matches!(policy.plain(), PolicyConfig::Custom(_));
-    let program = scenario
+    let binary = scenario
         .policies
         .iter()
         .any(is_custom)
-        .then(|| LazyLock::force(&PROGRAM));
-    digest(format!("{SCHEMA} {ENGINE} {metrics:?} {canonical:?} {trace:?} {program:?}").as_bytes())
+        .then(|| LazyLock::force(&BINARY_DIGEST));
+    digest(format!("{SCHEMA} {ENGINE} {metrics:?} {canonical:?} {trace:?} {binary:?}").as_bytes())
 }
 
 #[cfg(test)]
@@ -101,13 +78,7 @@ mod tests {
     use crate::fleet;
 
     #[test]
-    fn a_digest_is_the_start_of_sha_256() {
-        // `printf abc | sha256sum`
-        assert_eq!(digest(b"abc"), "ba7816bf8f01cfea414140de5dae2223");
-    }
-
-    #[test]
-    fn errors_that_checks_do_not_see_are_another_run_only_if_checks_ask() {
+    fn passing_health_checks_changes_the_id_only_if_checks_send_requests() {
         let id = |kind: &str, checks: &str| {
             let text = format!(
                 "name = 'x'
@@ -142,7 +113,7 @@ mod tests {
             changed(|s| s.policies.extend(PolicyConfig::named("lowest_latency"))),
             id
         );
-        // Less than a nanosecond.
+        // The mean changes by less than a nanosecond.
         let service = |s: &mut Scenario| {
             s.servers[0].service = ServiceDistribution::Exponential {
                 mean_ns: 10e6 + 0.25,

@@ -1,7 +1,9 @@
-//! The points of a scenario or a sweep, and the runs that they need.
+//! Turns a scenario or a sweep file into a [`Plan`] of runs.
 //!
-//! A **point** is a combination of the axes with one policy. A **subject** is what is simulated for it, which several points
-//! may share. A **run** is a replication of a subject.
+//! - A **point** is one combination of the axes with one policy.
+//! - A **run spec** is the scenario and policy that are simulated for a point. Points with
+//!   identical inputs share a run spec.
+//! - A **run** is one replication of a run spec.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -19,98 +21,99 @@ use sim_core::report::columns::{METRICS, policy_labels};
 use sim_core::report::results::{Inputs, Place};
 
 use super::file::{Axis, POLICY, SweepFile, sweep_error};
-use super::grid::{ErrorList, undone};
-use super::identity::{self, digest, digest_of};
+use super::grid::{ErrorList, PlannedPoint, check_overrides};
+use super::identity;
 use super::replications::Replications;
+use crate::digest::{digest, file_digest};
+use crate::error::Checked;
 use crate::execute::{Job, series_interval_ns};
 use crate::files::{self, NamedFiles, cannot_read};
 
-/// What a file says, or all that is wrong with it.
-pub type Checked<T> = Result<T, Vec<ConfigError>>;
+/// The estimated time to read the scenario of a run and to write its result, in seconds.
+const RUN_OVERHEAD_S: f64 = 3e-3;
 
-/// Time to read the scenario of a run and to write its result [s].
-const RUN_S: f64 = 3e-3;
-
+/// The points of a scenario or sweep, and the run specs that produce their results.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// Without axes if there is no sweep.
+    /// The sweep file. The plan of a single scenario has a file without axes.
     pub file: SweepFile,
+    /// The texts from which the plan was made.
     pub inputs: Inputs,
+    /// How many replications each run spec gets.
     pub replications: Replications,
-    /// The longest runs first.
+    /// The run specs, sorted by estimated run time with the longest first.
     pub subjects: Vec<Subject>,
+    /// The points, in the order of their combinations.
     pub points: Vec<PlannedPoint>,
-    /// The scenario. Files that it names lie beside it.
+    /// The path of the scenario. The files that it names are relative to its directory.
     pub path: PathBuf,
 }
 
-/// A policy in a setting.
+/// A scenario and one of its policies. Each replication of it is a run.
 #[derive(Clone, Debug)]
 pub struct Subject {
-    /// Digest of everything that its results depend on. Its runs are `id-0`, `id-1` ...
+    /// A digest of everything that the results depend on. The runs are called `ID-0`, `ID-1`, ...
     pub id: String,
-    /// The same without the subjects that its warm-up is found with: the id of its pilot run.
+    /// A digest of the scenario and the policy alone, regardless of `warmup_group`. It identifies
+    /// the pilot run.
     pub scenario_id: String,
-    /// With all policies of the setting.
+    /// The scenario, including its other policies.
     pub scenario: Arc<Scenario>,
+    /// The index of the policy in the scenario.
     pub policy: usize,
-    /// The first point that needs it.
+    /// The index of the first point that uses this run spec.
     pub point: usize,
-    /// Of one run.
+    /// The estimated time and memory of one run.
     pub job: Job,
-    /// With `warmup = "auto"`: all subjects that differ in the policy only, itself included. Their warm-up is the same.
+    /// With `warmup = "auto"`, the run specs that differ from this one only in the policy,
+    /// including this one. They share one warmup. Otherwise empty.
     pub warmup_with: Vec<u32>,
 }
 
-#[derive(Clone, Debug)]
-pub struct PlannedPoint {
-    pub combination: u64,
-    /// Number of the policy in the scenario.
-    pub policy: u32,
-    /// Label of the policy, distinct within the sweep.
-    pub label: String,
-    pub subject: u32,
-    /// The point that it is compared with; a baseline is its own.
-    pub baseline: Option<u32>,
-}
-
-/// What is wrong with a sweep: errors of the base scenario have the origin `File`, others `Overlay`.
+/// The errors of a sweep. Those in the base scenario have the origin `File`, and those in the sweep
+/// file have the origin `Overlay`.
 #[derive(Clone, Debug, Default)]
 pub struct PlanErrors {
+    /// The path of the base scenario.
     pub base_path: PathBuf,
-    /// Text of the base scenario, if it could be read.
+    /// The text of the base scenario, or empty if it could not be read.
     pub base: String,
+    /// The errors, sorted by their location.
     pub errors: Vec<ConfigError>,
 }
 
 impl Subject {
+    /// Returns the key under which a replication is stored in journals and in the run cache.
     pub fn run(&self, replication: u32) -> String {
         format!("{}-{replication}", self.id)
     }
 }
 
 impl Plan {
-    /// Plans a scenario that was read from the file `path`, or from the texts of `inputs`.
+    /// Plans a scenario, with one point per policy. `path` is its file, and `inputs` holds the
+    /// texts from which it was parsed.
     pub fn of_scenario(scenario: Scenario, inputs: Inputs, path: &Path) -> Checked<Self> {
         let file = SweepFile {
             name: scenario.name.clone(),
             ..SweepFile::default()
         };
-        let mut draft = Draft::new(inputs, path, &[]);
-        let trace = draft.trace(&scenario)?;
+        let mut builder = PlanBuilder::new(inputs, path, &[]);
+        let trace = builder.trace(&scenario)?;
         let labels = policy_labels(&scenario).into_iter().enumerate().collect();
         let interval_ns = series_interval_ns(&scenario);
-        draft.add_setting(0, scenario, trace.as_deref(), labels);
-        let mut plan = draft.finish(file);
-        for subject in &mut plan.subjects {
-            // The number of runs decides how often the loads of servers are recorded.
-            subject.id = digest(format!("{} {interval_ns}", subject.id).as_bytes());
+        builder.add_scenario(0, scenario, trace.as_deref(), labels);
+        let mut plan = builder.finish(file);
+        for spec in &mut plan.subjects {
+            // The interval of the per-server time series depends on the number of runs.
+            spec.id = digest(format!("{} {interval_ns}", spec.id).as_bytes());
         }
         Ok(plan)
     }
 
-    /// Plans scenarios that differ in more than a sweep can say. Each is a value of the axis `key`, by its name. Replications are
-    /// those of the first.
+    /// Plans a list of named scenarios as if their names were the values of an axis called `key`.
+    ///
+    /// The scenarios may differ in ways that a sweep file cannot express. The first scenario
+    /// determines the number of replications.
     pub fn of_scenarios(
         key: &str,
         scenarios: Vec<(String, Scenario)>,
@@ -119,51 +122,58 @@ impl Plan {
     ) -> Checked<Self> {
         let names = scenarios.iter().map(|(name, _)| name.clone());
         let axes = vec![Axis::named(key, names)];
-        let mut draft = Draft::new(inputs, path, &[]);
+        let mut builder = PlanBuilder::new(inputs, path, &[]);
         for (combination, (_, scenario)) in (0..).zip(scenarios) {
-            let trace = draft.trace(&scenario)?;
+            let trace = builder.trace(&scenario)?;
             let labels = policy_labels(&scenario).into_iter().enumerate().collect();
-            draft.add_setting(combination, scenario, trace.as_deref(), labels);
+            builder.add_scenario(combination, scenario, trace.as_deref(), labels);
         }
-        Ok(draft.finish(SweepFile {
+        Ok(builder.finish(SweepFile {
             axes,
             ..SweepFile::default()
         }))
     }
 
-    /// Plans the sweep file in `inputs`, which lies in `folder`. Scenarios may name the policies in `custom` too. Returns
-    /// everything that is wrong with the sweep, its base scenario, and the scenarios of its points.
+    /// Plans the sweep file in `inputs`. Paths in it are relative to `directory`, and its scenarios
+    /// may use the `custom` policies.
+    ///
+    /// # Errors
+    /// Returns all errors of the sweep file, of its base scenario and of the scenarios of its
+    /// points.
     pub fn of_sweep(
         inputs: Inputs,
-        folder: &Path,
+        directory: &Path,
         custom: &[CustomPolicy],
     ) -> Result<Self, PlanErrors> {
-        let mut draft = Draft::new(inputs, Path::new(""), custom);
-        match draft.add_points(folder) {
-            Ok(file) => Ok(draft.finish(file)),
+        let mut builder = PlanBuilder::new(inputs, Path::new(""), custom);
+        match builder.add_points(directory) {
+            Ok(file) => Ok(builder.finish(file)),
             Err(mut errors) => {
                 sort_by_place(&mut errors);
                 Err(PlanErrors {
-                    base_path: draft.files.path,
-                    base: draft.inputs.scenario,
+                    base_path: builder.files.path,
+                    base: builder.inputs.scenario,
                     errors,
                 })
             }
         }
     }
 
-    /// Plans again what the results in a folder were made of.
+    /// Rebuilds the plan of a results directory from the inputs in its manifest.
     pub fn again(inputs: Inputs, custom: &[CustomPolicy]) -> Checked<Self> {
         if inputs.sweep.is_some() {
-            return Self::of_sweep(inputs, Path::new(""), custom).map_err(|wrong| wrong.errors);
+            return Self::of_sweep(inputs, Path::new(""), custom)
+                .map_err(|plan_errors| plan_errors.errors);
         }
         Self::of_scenario(scenario(&inputs, custom)?, inputs, Path::new(""))
     }
 
-    /// As [`Subject::run`], with the same name for all runs that differ only in what follows after an attempt has failed. Where
-    /// none fails, they have the same result.
-    pub fn run_without_failures(&self, subject: &Subject, replication: u32) -> String {
-        let mut scenario = subject.scenario.nameless(subject.policy);
+    /// Returns a cache key for a run that ignores how load balancers react to failed attempts.
+    ///
+    /// Runs that differ only in retries or outlier detection have the same result as long as no
+    /// attempt fails. A run without failures can therefore be reused for all runs with this key.
+    pub fn run_without_failures(&self, spec: &Subject, replication: u32) -> String {
+        let mut scenario = spec.scenario.nameless(spec.policy);
         scenario.health.outlier_ejection = None;
         let is_reachable = is_always_reachable(&scenario);
         if let Some(checks) = &mut scenario.health.health_checks {
@@ -187,32 +197,28 @@ impl Plan {
             _ => None,
         };
         let id = identity::of_scenario(&scenario, trace.map(String::as_str));
-        // A warm-up that is found depends on the other policies.
-        let found_with = if scenario.warmup_auto {
-            &subject.id
-        } else {
-            ""
-        };
-        format!("{id}-{found_with}-without-failures-{replication}")
+        // An automatic warmup also depends on the other policies.
+        let warmup_id = if scenario.warmup_auto { &spec.id } else { "" };
+        format!("{id}-{warmup_id}-without-failures-{replication}")
     }
 
-    /// Number of runs; with targets, the least.
+    /// Returns the number of runs. With precision targets, this is the minimum.
     pub fn runs(&self) -> u64 {
         self.subjects.len() as u64 * u64::from(self.replications.least)
     }
 
-    /// Estimated time of all of them on one core [s].
+    /// Returns the estimated time of [`Self::run_count`] runs on one core, in seconds.
     pub fn time_s(&self) -> f64 {
-        let run_s = |subject: &Subject| subject.job.cost_ns as f64 / 1e9 + RUN_S;
+        let run_s = |spec: &Subject| spec.job.cost_ns as f64 / 1e9 + RUN_OVERHEAD_S;
         self.subjects.iter().map(run_s).sum::<f64>() * f64::from(self.replications.least)
     }
 
-    /// Path of a file that the scenario names.
+    /// Returns the path of a file that the scenario names.
     pub fn beside(&self, name: &str) -> PathBuf {
         self.path.with_file_name(name)
     }
 
-    /// A point in messages: `policy = random, heartbeat.interval = 20ms`.
+    /// Describes a point for messages: `policy = random, heartbeat.interval = 20ms`.
     pub fn describe(&self, point: &PlannedPoint) -> String {
         let axes = self.file.coordinates(point.combination);
         let axes = axes.filter(|(key, _)| *key != POLICY);
@@ -224,7 +230,7 @@ impl Plan {
     }
 }
 
-/// Whether every connection to a server is accepted, and in the same time.
+/// Returns whether every connection to a server is accepted, and always after the same delay.
 fn is_always_reachable(scenario: &Scenario) -> bool {
     let Scenario {
         faults,
@@ -233,11 +239,11 @@ fn is_always_reachable(scenario: &Scenario) -> bool {
         ..
     } = scenario;
     let delays = [&network.node_server, &network.server_node];
-    let stays = |fault: &Fault| {
+    let keeps_servers_up = |fault: &Fault| {
         use FaultKind::{FailFast, NodeCrash, Slow};
         matches!(fault.kind, Slow { .. } | FailFast { .. } | NodeCrash { .. })
     };
-    faults.iter().all(stays)
+    faults.iter().all(keeps_servers_up)
         && chaos.is_none()
         && !scenario.is_scaled()
         && network.between_zones.is_none()
@@ -246,7 +252,7 @@ fn is_always_reachable(scenario: &Scenario) -> bool {
             .all(|delay| matches!(delay, DelayDistribution::Constant { .. }))
 }
 
-/// The scenario of `inputs`; of a sweep its base.
+/// Parses the scenario in `inputs`. For a sweep, this is the base scenario.
 pub fn scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> Checked<Scenario> {
     let Inputs {
         scenario: text,
@@ -266,21 +272,23 @@ pub fn scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> Checked<Scenario> {
     .parse()
 }
 
+/// A [`Plan`] under construction.
 #[derive(Default)]
-struct Draft<'c> {
-    /// Policies that scenarios may name too.
+struct PlanBuilder<'c> {
+    /// The policies that scenarios may use in addition to the built-in ones.
     custom: &'c [CustomPolicy],
     inputs: Inputs,
     files: NamedFiles,
     replications: Replications,
     points: Vec<PlannedPoint>,
-    subjects: Vec<Subject>,
-    by_id: BTreeMap<String, u32>,
-    /// Subjects whose warm-up is found together, by the id of their scenario without policies.
-    groups: BTreeMap<String, Vec<u32>>,
+    specs: Vec<Subject>,
+    /// The index in `specs` for each ID.
+    spec_by_id: BTreeMap<String, u32>,
+    /// The run specs that share an automatic warmup, by the ID of their scenario without policies.
+    warmup_groups: BTreeMap<String, Vec<u32>>,
 }
 
-impl<'c> Draft<'c> {
+impl<'c> PlanBuilder<'c> {
     fn new(mut inputs: Inputs, path: &Path, custom: &'c [CustomPolicy]) -> Self {
         let texts = RefCell::new(std::mem::take(&mut inputs.files));
         let files = NamedFiles {
@@ -296,16 +304,16 @@ impl<'c> Draft<'c> {
     }
 
     /// Reads the sweep file and its base scenario, and adds all points.
-    fn add_points(&mut self, folder: &Path) -> Checked<SweepFile> {
+    fn add_points(&mut self, directory: &Path) -> Checked<SweepFile> {
         let (file, mut errors) =
             SweepFile::parse(self.inputs.sweep.as_deref().unwrap_or_default())?;
         let Some((name, place)) = &file.base else {
             return Err(errors);
         };
-        self.files.path = folder.join(name);
+        self.files.path = directory.join(name);
         if self.inputs.scenario.is_empty() {
             let text = files::read(&self.files.path);
-            let unread = |error| {
+            let read_error = |error| {
                 sweep_error(
                     "base",
                     Some(place),
@@ -313,19 +321,20 @@ impl<'c> Draft<'c> {
                 )
             };
             self.inputs.scenario =
-                text.map_err(|error| [&errors[..], &[unread(error)]].concat())?;
+                text.map_err(|error| [&errors[..], &[read_error(error)]].concat())?;
         }
         let base = parse_file(&self.inputs.scenario, Text::File)?;
-        errors.extend(undone(&file, &self.inputs.overrides));
+        errors.extend(check_overrides(&file, &self.inputs.overrides));
         let combinations = file.combinations();
         let combinations = combinations.map_err(|error| [&errors[..], &error].concat())?;
-        let mut found = ErrorList::new(&file);
+        let mut error_list = ErrorList::new(&file);
         for combination in 0..combinations {
-            self.add_combination(&file, &base, combination, &mut found);
+            self.add_combination(&file, &base, combination, &mut error_list);
         }
-        errors.extend(found.errors(self.points.len()));
-        let scenario = self.subjects.first().map(|subject| &subject.scenario);
-        let is_unknown = |name| scenario.is_some_and(|own| Place::of(own, name).is_none());
+        errors.extend(error_list.errors(self.points.len()));
+        let scenario = self.specs.first().map(|spec| &spec.scenario);
+        let is_unknown =
+            |name| scenario.is_some_and(|scenario| Place::of(scenario, name).is_none());
         let unknown = file
             .metrics
             .iter()
@@ -344,7 +353,7 @@ impl<'c> Draft<'c> {
         Ok(file)
     }
 
-    /// Makes the scenario of a combination, and a point of each of its policies that the rules select.
+    /// Parses the scenario of a combination, and adds a point for each policy that the rules keep.
     fn add_combination(
         &mut self,
         file: &SweepFile,
@@ -353,8 +362,8 @@ impl<'c> Draft<'c> {
         errors: &mut ErrorList<'_>,
     ) {
         let values = file.values(combination);
-        let known = file.policies(&values);
-        let is_kept = match known {
+        let axis_labels = file.policies(&values);
+        let is_kept = match axis_labels {
             Some(labels) => {
                 labels
                     .iter()
@@ -364,26 +373,27 @@ impl<'c> Draft<'c> {
             }
             None => errors.keeps(&values, None),
         };
-        // A value that names no policy is an error of the scenario.
-        if !is_kept && known.is_none_or(|labels| !labels.is_empty()) {
+        // If the axis value names no policy, parse the scenario anyway to report the error.
+        if !is_kept && axis_labels.is_none_or(|labels| !labels.is_empty()) {
             return;
         }
         let scenario = self.scenario(file, base, combination);
         let traced = scenario.and_then(|scenario| Ok((self.trace(&scenario)?, scenario)));
         let (trace, scenario) = match traced {
             Ok(traced) => traced,
-            Err(found) => return errors.visit(combination, found),
+            Err(scenario_errors) => return errors.visit(combination, scenario_errors),
         };
         errors.visit(combination, Vec::new());
-        let labels = known.map_or_else(|| policy_labels(&scenario), <[String]>::to_vec);
+        let labels = axis_labels.map_or_else(|| policy_labels(&scenario), <[String]>::to_vec);
         let labels = labels.into_iter().enumerate();
         let kept = labels
             .filter(|(_, label)| errors.keeps(&values, Some(label)))
             .collect();
-        self.add_setting(combination, scenario, trace.as_deref(), kept);
+        self.add_scenario(combination, scenario, trace.as_deref(), kept);
     }
 
-    /// The base scenario with the settings of the sweep, the values of a combination, and the overrides.
+    /// Parses the base scenario with the sweep's settings, the values of a combination and the
+    /// command-line overrides applied, in that order.
     fn scenario(&self, file: &SweepFile, base: &Node, combination: u64) -> Checked<Scenario> {
         let settings = file.settings.iter().map(|setting| (setting, 0));
         let axes = file.axes.iter().zip(file.values(combination));
@@ -419,8 +429,8 @@ impl<'c> Draft<'c> {
         )
     }
 
-    /// Adds a point for each of these policies, given by their indices and labels.
-    fn add_setting(
+    /// Adds a point for each of the given policies of a scenario. Each is an index and a label.
+    fn add_scenario(
         &mut self,
         combination: u64,
         scenario: Scenario,
@@ -432,26 +442,26 @@ impl<'c> Draft<'c> {
         }
         let scenario = Arc::new(scenario);
         for (index, label) in policies {
-            let subject = self.subject(&scenario, index, trace);
+            let spec = self.intern_spec(&scenario, index, trace);
             let policy = index as u32;
             self.points.push(PlannedPoint {
                 combination,
                 policy,
                 label,
-                subject,
+                spec,
                 baseline: None,
             });
         }
     }
 
-    /// The number of the subject that simulates a policy of `scenario`.
-    fn subject(&mut self, scenario: &Arc<Scenario>, policy: usize, trace: Option<&str>) -> u32 {
+    /// Returns the index of the run spec for a policy of `scenario`, and adds it if it is new.
+    fn intern_spec(&mut self, scenario: &Arc<Scenario>, policy: usize, trace: Option<&str>) -> u32 {
         let alone = scenario.alone(policy);
         let id = identity::of_scenario(&alone, trace);
-        let next = self.subjects.len() as u32;
-        let number = *self.by_id.entry(id.clone()).or_insert(next);
+        let next = self.specs.len() as u32;
+        let number = *self.spec_by_id.entry(id.clone()).or_insert(next);
         if number == next {
-            self.subjects.push(Subject {
+            self.specs.push(Subject {
                 scenario_id: id.clone(),
                 id,
                 scenario: Arc::clone(scenario),
@@ -466,12 +476,13 @@ impl<'c> Draft<'c> {
                     ..alone
                 };
                 let group = identity::of_scenario(&without_policies, trace);
-                self.groups.entry(group).or_default().push(number);
+                self.warmup_groups.entry(group).or_default().push(number);
             }
         }
         number
     }
 
+    /// Returns the digest of the scenario's trace file, or `None` if it has no trace.
     fn trace(&mut self, scenario: &Scenario) -> Checked<Option<String>> {
         let Arrivals::Trace(TraceConfig { file: name, .. }) = &scenario.workload.arrivals else {
             return Ok(None);
@@ -480,7 +491,7 @@ impl<'c> Draft<'c> {
             return Ok(Some(digest.clone()));
         }
         let path = self.files.path.with_file_name(name);
-        let digest = digest_of(&path).map_err(|error| {
+        let digest = file_digest(&path).map_err(|error| {
             let key = "workload.arrivals.trace.file";
             vec![ConfigError::new(key, cannot_read(&path, &error)).found(name)]
         })?;
@@ -488,20 +499,21 @@ impl<'c> Draft<'c> {
         Ok(Some(digest))
     }
 
+    /// Sorts the run specs, links those that share a warmup, and returns the plan.
     fn finish(mut self, file: SweepFile) -> Plan {
-        self.sort_subjects();
-        for group in self.groups.values() {
-            let id = |subject: &u32| self.subjects[*subject as usize].scenario_id.clone();
+        self.sort_specs();
+        for group in self.warmup_groups.values() {
+            let id = |spec: &u32| self.specs[*spec as usize].scenario_id.clone();
             let ids: BTreeSet<String> = group.iter().map(id).collect();
             for number in group {
-                let subject = &mut self.subjects[*number as usize];
-                subject.id = digest(format!("{} {ids:?}", subject.scenario_id).as_bytes());
-                subject.warmup_with.clone_from(group);
+                let spec = &mut self.specs[*number as usize];
+                spec.id = digest(format!("{} {ids:?}", spec.scenario_id).as_bytes());
+                spec.warmup_with.clone_from(group);
             }
         }
         let Self {
             replications,
-            subjects,
+            specs,
             points,
             files: NamedFiles { path, texts },
             ..
@@ -514,32 +526,32 @@ impl<'c> Draft<'c> {
             file,
             inputs,
             replications,
-            subjects,
+            subjects: specs,
             points,
             path,
         }
     }
 
-    /// Puts the longest runs first, so that shards take about equally long.
-    fn sort_subjects(&mut self) {
-        let mut order: Vec<u32> = (0..self.subjects.len() as u32).collect();
-        order.sort_by_key(|number| Reverse(self.subjects[*number as usize].job.cost_ns));
-        self.subjects = order
+    /// Sorts the run specs with the longest first, so that shards take about the same time.
+    fn sort_specs(&mut self) {
+        let mut order: Vec<u32> = (0..self.specs.len() as u32).collect();
+        order.sort_by_key(|number| Reverse(self.specs[*number as usize].job.cost_ns));
+        self.specs = order
             .iter()
-            .map(|n| self.subjects[*n as usize].clone())
+            .map(|n| self.specs[*n as usize].clone())
             .collect();
-        let mut places = vec![0; order.len()];
-        for (place, number) in (0..).zip(&order) {
-            places[*number as usize] = place;
+        let mut new_indices = vec![0; order.len()];
+        for (new_index, number) in (0..).zip(&order) {
+            new_indices[*number as usize] = new_index;
         }
-        let groups = self.groups.values_mut().flatten();
+        let warmup_groups = self.warmup_groups.values_mut().flatten();
         for number in self
             .points
             .iter_mut()
-            .map(|point| &mut point.subject)
-            .chain(groups)
+            .map(|point| &mut point.spec)
+            .chain(warmup_groups)
         {
-            *number = places[*number as usize];
+            *number = new_indices[*number as usize];
         }
     }
 }

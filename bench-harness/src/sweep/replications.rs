@@ -1,76 +1,88 @@
-//! How many replications a subject gets, and in which shard they are.
+//! Decides how many replications each run spec gets, and which shard executes them.
 
 use sim_core::base::statistics::target::{Target, counts};
 use sim_core::config::Scenario;
 use sim_core::report::results::{Place, Run};
 
-/// A fixed number, or as many as the targets need: then it depends on the results, not on the order in which runs finish.
+/// The rule for the number of replications: a fixed number, or as many as the precision targets
+/// need. The number depends only on the results, never on the order in which runs finish.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replications {
+    /// The number of replications that every run spec gets.
     pub least: u32,
-    /// Equal to `least` without targets.
+    /// The upper limit. Without targets it equals `min`.
     pub most: u32,
-    /// Each with the place of its metric.
+    /// The precision targets, each with the location of its metric in the results of a run.
     pub targets: Vec<(Place, Target)>,
 }
 
-/// Part `index` of `count` of a sweep, from 0.
+/// One of several disjoint parts of a plan, each of which a separate process executes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
+    /// The number of this shard, from 0.
     pub index: u32,
+    /// The total number of shards.
     pub count: u32,
 }
 
 impl Shard {
+    /// The single shard that contains all runs.
     pub const WHOLE: Self = Self { index: 0, count: 1 };
 }
 
 impl Replications {
+    /// Returns the rule that a scenario configures.
     pub fn of(scenario: &Scenario) -> Self {
-        let place = |target: &Target| Some((Place::of(scenario, &target.metric)?, target.clone()));
-        let targets: Vec<_> = scenario.target.iter().filter_map(place).collect();
-        let least = scenario.replications;
-        let most = if targets.is_empty() {
-            least
+        let locate = |target: &Target| Some((Place::of(scenario, &target.metric)?, target.clone()));
+        let targets: Vec<_> = scenario.target.iter().filter_map(locate).collect();
+        let min = scenario.replications;
+        let max = if targets.is_empty() {
+            min
         } else {
-            scenario.replications_max.max(least)
+            scenario.replications_max.max(min)
         };
         Self {
-            least,
-            most,
+            least: min,
+            most: max,
             targets,
         }
     }
 
-    /// In which of `count` shards a run is. With targets, a shard gets whole subjects.
-    pub fn shard(&self, subject: u32, replication: u32, count: u32) -> u32 {
-        let (subject, replication) = (u64::from(subject), u64::from(replication));
-        let place = if self.targets.is_empty() {
-            subject * u64::from(self.least) + replication
+    /// Returns the index of the shard that executes a run, out of `count` shards.
+    ///
+    /// With targets, all replications of a run spec go to the same shard, because their results
+    /// decide whether more are needed.
+    pub fn shard(&self, spec: u32, replication: u32, count: u32) -> u32 {
+        let (spec, replication) = (u64::from(spec), u64::from(replication));
+        let position = if self.targets.is_empty() {
+            spec * u64::from(self.least) + replication
         } else {
-            subject
+            spec
         };
-        (place % u64::from(count)) as u32
+        (position % u64::from(count)) as u32
     }
 
-    /// Goes through the replications of a subject, as many as are needed. `read` returns the result of one, or `None` if
-    /// it is missing: then it is not known yet whether more are needed.
+    /// Calls `read` for each replication of a run spec that is known to be needed.
+    ///
+    /// `read` returns the result of a replication, or `None` if it is missing. A missing result
+    /// ends the iteration after the current batch, because it is not yet known whether more are
+    /// needed.
     pub fn each<'r>(&self, mut read: impl FnMut(u32) -> Option<&'r Run>) {
-        let mut known: Vec<&Run> = Vec::new();
+        let mut finished: Vec<&Run> = Vec::new();
         for count in counts(self.least, self.most) {
-            for replication in known.len() as u32..count {
-                known.extend(read(replication));
+            for replication in finished.len() as u32..count {
+                finished.extend(read(replication));
             }
-            if known.len() < count as usize || self.are_met(known.iter().copied()) {
+            if finished.len() < count as usize || self.are_met(finished.iter().copied()) {
                 break;
             }
         }
     }
 
-    /// Whether these runs of a subject are enough. Of a failed one no metric is known.
+    /// Returns whether these runs of one run spec meet all targets. Failed runs are ignored.
     pub fn are_met<'r>(&self, runs: impl Iterator<Item = &'r Run> + Clone) -> bool {
-        self.targets.iter().all(|(place, target)| {
-            let value = |run: &Run| run.outcome.as_ref().ok()?.value_at(*place);
+        self.targets.iter().all(|(location, target)| {
+            let value = |run: &Run| run.outcome.as_ref().ok()?.value_at(*location);
             target.is_met(&runs.clone().filter_map(value).collect::<Vec<f64>>())
         })
     }
@@ -85,21 +97,22 @@ mod tests {
 
     use super::*;
 
-    /// How many replications are needed if the metric has these values, and the others are missing.
+    /// Returns how many replications are requested if the first runs have these values and all
+    /// later ones are missing.
     fn needed(targets: usize, values: &[f64]) -> u32 {
         let metric = METRICS[0].name.to_owned();
-        let place = Place::of(&Scenario::default(), &metric).expect("a metric");
+        let location = Place::of(&Scenario::default(), &metric).expect("a metric");
         let target = (
-            place,
+            location,
             Target {
                 metric,
                 half_width: HalfWidth::Absolute(1.0),
             },
         );
-        let most = if targets > 0 { 10 } else { 2 };
+        let max = if targets > 0 { 10 } else { 2 };
         let rule = Replications {
             least: 2,
-            most,
+            most: max,
             targets: vec![target; targets],
         };
         let run = |(replication, value): (u32, &f64)| {
@@ -114,19 +127,19 @@ mod tests {
             }
         };
         let runs: Vec<Run> = (0..).zip(values).map(run).collect();
-        let mut asked = 0;
+        let mut requested = 0;
         rule.each(|replication| {
-            asked = replication + 1;
+            requested = replication + 1;
             runs.get(replication as usize)
         });
-        asked
+        requested
     }
 
     #[test]
     fn replications_grow_until_the_targets_are_met_or_the_limit() {
         assert_eq!([needed(0, &[]), needed(0, &[5.0, 900.0])], [2, 2]);
         assert_eq!([needed(1, &[5.0; 10]), needed(1, &[5.0])], [2, 2]);
-        let apart: Vec<f64> = (0..10).map(|i| f64::from(i % 2) * 100.0).collect();
-        assert_eq!([needed(1, &apart[..2]), needed(1, &apart)], [3, 10]);
+        let scattered: Vec<f64> = (0..10).map(|i| f64::from(i % 2) * 100.0).collect();
+        assert_eq!([needed(1, &scattered[..2]), needed(1, &scattered)], [3, 10]);
     }
 }

@@ -1,4 +1,4 @@
-//! Runs cases: a first run that shows the length, the measurement, and another one for what missed.
+//! Runs a case: a pilot run to choose the length, the measurement, and repeats for missed targets.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -11,80 +11,88 @@ use super::invariants;
 use super::record::Comparison;
 use super::rule::{REPLICATIONS, Verdict};
 use super::table::{Case, Target};
-use crate::sweep::identity::digest;
+use crate::digest::digest;
 
-/// The measurement is longer by this factor than the first run suggests, because that knows the spread only roughly.
-const MARGIN: f64 = 2.0;
-/// A second measurement is longer by at least this factor.
-const AGAIN: f64 = 4.0;
+/// The measurement is longer than the pilot run suggests by this factor, because the pilot run
+/// gives only a rough estimate of the variance.
+const PILOT_MARGIN: f64 = 2.0;
+/// A repeated measurement is longer than the previous one by at least this factor.
+const MIN_REPEAT_FACTOR: f64 = 4.0;
 
+/// The settings with which cases are run.
 pub struct RunSettings<'a> {
-    /// All seeds derive from this.
+    /// The seed from which the seeds of all cases are derived.
     pub seed: u64,
-    /// Most events of a case in its first measurement, over all replications.
+    /// The maximum number of events in the first measurement of a case, over all replications.
     pub events_max: f64,
-    /// Once set, the current case is dropped.
+    /// Once this is set, the current case is abandoned.
     pub stop: &'a AtomicBool,
+    /// Identifies the binary and its options. It is copied into every result.
     pub measured_by: &'a str,
 }
 
 impl RunSettings<'_> {
-    /// Compares all targets of a case. `None`: it was stopped.
+    /// Measures all targets of a case, with repeats where needed. Returns `None` if it was stopped.
     pub fn run(&self, case: &Case) -> Option<Vec<Comparison>> {
         let mut results = self.first_measurement(case)?;
         let window = results[0].window;
-        // How much longer the measurement must be. What needs far more than the most events is not repeated.
-        let limit = (AGAIN * self.longest(case) / window).max(AGAIN);
+        // The largest factor by which a repeat may be longer. A target that would need more is not
+        // repeated.
+        let limit = (MIN_REPEAT_FACTOR * self.max_window(case) / window).max(MIN_REPEAT_FACTOR);
         let factor = |result: &Comparison| match result.verdict {
             Verdict::Pass => None,
-            Verdict::Miss | Verdict::NoValue => Some(AGAIN),
-            Verdict::TooWide => Some(excess(result)).filter(|factor| *factor <= limit),
+            Verdict::Miss | Verdict::NoValue => Some(MIN_REPEAT_FACTOR),
+            Verdict::TooWide => {
+                Some(required_length_factor(result)).filter(|factor| *factor <= limit)
+            }
         };
         let longest = results.iter().filter_map(factor).fold(0.0, f64::max);
-        // A spread is known roughly: half as much again.
-        let window = window * (1.5 * longest).clamp(AGAIN, limit);
+        // Add 50%, because the variance is only an estimate.
+        let window = window * (1.5 * longest).clamp(MIN_REPEAT_FACTOR, limit);
         self.measure_again(case, &mut results, 2, window, |result| {
             factor(result).is_some()
         })?;
-        // A target that was too wide at first and missed only now is measured again as well.
+        // A target that was too wide at first and missed in round 2 also gets a second chance.
         let window = results
             .iter()
             .map(|result| result.window)
             .fold(0.0, f64::max)
-            * AGAIN;
+            * MIN_REPEAT_FACTOR;
         self.measure_again(case, &mut results, 3, window, |result| {
             result.round == 2 && result.first != Verdict::Miss && result.verdict == Verdict::Miss
         })?;
         Some(results)
     }
 
-    /// As [`run`](Self::run), without a second measurement.
+    /// Measures all targets of a case once, after a pilot run. Returns `None` if it was stopped.
     pub fn first_measurement(&self, case: &Case) -> Option<Vec<Comparison>> {
         let experiment = &case.experiment;
         let mut window = experiment.pilot;
         if experiment.is_scalable {
-            let longest = self.longest(case);
+            let longest = self.max_window(case);
             let pilot = self.measure(case, window.min(longest), 0)?;
             let factors = pilot.iter().map(|result| {
-                // Too rare for the first run.
+                // The event is too rare to have occurred in the pilot run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
                 let is_unknown = result.verdict == Verdict::NoValue || is_unseen;
                 if is_unknown {
                     f64::INFINITY
                 } else {
-                    excess(result)
+                    required_length_factor(result)
                 }
             });
-            window = (window * MARGIN * factors.fold(0.1, f64::max)).min(longest);
+            window = (window * PILOT_MARGIN * factors.fold(0.1, f64::max)).min(longest);
         }
         self.measure(case, window, 1)
     }
 
-    fn longest(&self, case: &Case) -> f64 {
+    /// Returns the longest window of a first measurement, in mean service times.
+    fn max_window(&self, case: &Case) -> f64 {
         let experiment = &case.experiment;
         (self.events_max / f64::from(REPLICATIONS) / experiment.events).min(experiment.longest)
     }
 
+    /// Measures the case again and replaces the chosen results. Returns `None` if it was stopped.
     fn measure_again(
         &self,
         case: &Case,
@@ -102,24 +110,26 @@ impl RunSettings<'_> {
         } else {
             experiment.pilot
         };
-        for (result, again) in results.iter_mut().zip(self.measure(case, window, round)?) {
+        for (result, repeat) in results.iter_mut().zip(self.measure(case, window, round)?) {
             if is_chosen(result) {
                 *result = Comparison {
                     first: result.verdict,
-                    ..again
+                    ..repeat
                 };
             }
         }
         Some(())
     }
 
+    /// Runs all replications with the given window and judges each target. Round 0 is the pilot
+    /// run.
     fn measure(&self, case: &Case, window: f64, round: u64) -> Option<Vec<Comparison>> {
-        // Every case and round has its own seed, so that one unlucky draw is one miss.
+        // Every case and round has its own seed, so that misses are independent.
         let name = &digest(case.name.as_bytes())[..16];
         let name = u64::from_str_radix(name, 16).expect("hexadecimal digits");
         let seed = mix(mix(self.seed ^ name).wrapping_add(round)) >> 1;
         let scenario = case.experiment.scenario(&case.name, window, seed);
-        let one = |replication| {
+        let run_replication = |replication| {
             let simulation = Simulation::new(&scenario, 0, replication, Options::default());
             let mut simulation = simulation.expect("no trace to read");
             while simulation.advance().expect("no trace to read") {
@@ -135,11 +145,14 @@ impl RunSettings<'_> {
             let measured = |target: &Target| (target.measure)(&run, target.at) / target.per;
             Some(case.targets.iter().map(measured).collect())
         };
-        let values: Option<Vec<Vec<f64>>> = (0..REPLICATIONS).into_par_iter().map(one).collect();
+        let values: Option<Vec<Vec<f64>>> = (0..REPLICATIONS)
+            .into_par_iter()
+            .map(run_replication)
+            .collect();
         let values = values?;
         let results = case.targets.iter().enumerate().map(|(index, target)| {
-            let values: Vec<f64> = values.iter().map(|of_run| of_run[index]).collect();
-            let judged = target
+            let values: Vec<f64> = values.iter().map(|run_values| run_values[index]).collect();
+            let judgment = target
                 .rule
                 .judge(target.known, target.error, target.range, &values);
             Comparison {
@@ -149,15 +162,15 @@ impl RunSettings<'_> {
                 rule: target.rule_name.to_owned(),
                 theory: target.known,
                 theory_se: target.error + target.range,
-                simulated: judged.mean,
-                half_width: judged.half_width,
+                simulated: judgment.mean,
+                half_width: judgment.half_width,
                 widest: target.rule.widest(target.known),
-                allowed: judged.allowed,
+                allowed: judgment.allowed,
                 window,
                 seed,
                 round,
-                first: judged.verdict,
-                verdict: judged.verdict,
+                first: judgment.verdict,
+                verdict: judgment.verdict,
                 measured_by: self.measured_by.to_owned(),
             }
         });
@@ -165,7 +178,8 @@ impl RunSettings<'_> {
     }
 }
 
-/// How many times longer a run must be for its interval to be narrow enough: it narrows with the square root.
-fn excess(result: &Comparison) -> f64 {
+/// Returns the factor by which a run must be longer for its confidence interval to be narrow
+/// enough. The width shrinks with the square root of the length.
+fn required_length_factor(result: &Comparison) -> f64 {
     (result.half_width / result.widest).powi(2)
 }

@@ -1,34 +1,41 @@
-//! A scenario without its length, and a finished run of it.
+//! The scenario template of a case, and a view of one finished run of it.
 
 use sim_core::base::time::Nanos;
 use sim_core::config::Scenario;
 use sim_core::model::result::{Bin, Outcome, RunResult};
 use sim_core::report::MetricId;
 
-/// The unit of time of the tables: one mean service [ns].
+/// The mean service time, which is the unit of time in the tables.
 pub const SERVICE_NS: Nanos = 10_000_000;
 
-/// Samples of a run, at most: the engine keeps a million.
-const SAMPLES_MAX: u64 = 990_000;
+/// The maximum number of samples in a run. It stays below the engine's limit of one million.
+const MAX_SAMPLES: u64 = 990_000;
 
-/// `data/oracles/tables.toml` explains the fields. Times are in services.
+/// A scenario whose length and seed are still open. Times are in mean service times.
 #[derive(Clone, Debug)]
 pub struct Experiment {
-    /// The tables of the scenario file.
+    /// The TOML tables of the scenario file.
     pub body: String,
+    /// The quantum of the engine, which is also the one-way network delay.
     pub quantum_ns: Nanos,
+    /// The time at the start that is not measured.
     pub warmup: f64,
+    /// The measurement window of the pilot run.
     pub pilot: f64,
+    /// Whether a longer run gives a more precise result. If not, the window is always `pilot`.
     pub is_scalable: bool,
+    /// The maximum number of samples in the measurement window.
     pub samples: u64,
-    /// 0: as `samples` says.
+    /// The exact time between samples, or 0 to derive it from `samples`.
     pub sample: f64,
+    /// The longest possible measurement window.
     pub longest: f64,
+    /// The number of requests or other costly events per mean service time.
     pub events: f64,
 }
 
 impl Experiment {
-    /// The scenario that measures over `window` services.
+    /// Builds the scenario with a measurement window of at least `window` mean service times.
     pub fn scenario(&self, name: &str, window: f64, seed: u64) -> Scenario {
         let quanta = |services: f64| {
             ((services * SERVICE_NS as f64 / self.quantum_ns as f64).ceil() as u64).max(1)
@@ -39,9 +46,9 @@ impl Experiment {
         } else {
             (quanta(window) / self.samples)
                 .max(quanta(0.5))
-                .max(all.div_ceil(SAMPLES_MAX))
+                .max(all.div_ceil(MAX_SAMPLES))
         };
-        // Whole samples, so that those of the warm-up can be left out.
+        // Round up to whole samples, so that the samples of the warmup can be dropped.
         let warmup = quanta(self.warmup).next_multiple_of(sample);
         let duration = warmup + quanta(window).next_multiple_of(sample);
         let time = |quanta: u64| format!("\"{}ns\"", quanta * self.quantum_ns);
@@ -60,36 +67,42 @@ impl Experiment {
     }
 }
 
+/// A finished run and its scenario.
 #[derive(Clone, Copy)]
 pub struct RunView<'a> {
+    /// The scenario that was simulated.
     pub scenario: &'a Scenario,
+    /// The result of the run.
     pub result: &'a RunResult,
 }
 
 impl RunView<'_> {
-    /// Delay to the server and back [services]; constant in all experiments.
+    /// Returns the network round-trip time in mean service times. It is constant in all
+    /// experiments.
     pub fn delay(&self) -> f64 {
         let network = &self.scenario.network;
         network.node_server.mean_ns() / SERVICE_NS as f64
             + network.server_node.mean_ns() / SERVICE_NS as f64
     }
 
-    /// Length of the measurement window [services].
+    /// Returns the length of the measurement window in mean service times.
     pub fn window(&self) -> f64 {
         let window = self.scenario.window();
         (window.end - window.start) as f64 / SERVICE_NS as f64
     }
 
-    /// A metric as users get it; NaN if it is unknown.
+    /// Returns a metric exactly as lbsim reports it, or NaN if it is unknown.
     pub fn metric(&self, id: MetricId) -> f64 {
         (id.metric().get)(self.scenario, self.result).unwrap_or(f64::NAN)
     }
 
+    /// Returns the fraction of the measured requests that had this outcome.
     pub fn share(&self, outcome: Outcome) -> f64 {
         let counts = &self.result.measured;
         counts.of(outcome) as f64 / counts.arrived as f64
     }
 
+    /// Returns the samples that lie in the measurement window.
     pub fn bins(&self) -> &[Bin] {
         let Scenario {
             warmup_ns,
@@ -101,6 +114,7 @@ impl RunView<'_> {
         &self.result.series[bin(*warmup_ns)..bin(*duration_ns).min(self.result.series.len())]
     }
 
+    /// Returns the mean of a value over the samples in the measurement window.
     pub fn sampled(&self, value: impl Fn(&Bin) -> f64) -> f64 {
         self.bins().iter().map(value).sum::<f64>() / self.bins().len() as f64
     }
@@ -111,9 +125,8 @@ mod tests {
     use super::*;
     use crate::validate::table::cases;
 
-    /// Whatever the warm-up: it and the window are whole samples, and not more than a run may have.
     #[test]
-    fn a_run_has_whole_samples_and_not_too_many() {
+    fn warmup_and_duration_are_whole_samples_within_the_limit() {
         let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
         for (warmup, samples, window) in [(40.3, 20_000, 333.3), (2e5, 900_000, 9e5)] {
             let experiment = Experiment {

@@ -1,8 +1,9 @@
-//! Formulas in `data/oracles/tables.toml`.
+//! A small evaluator for the formulas in `data/oracles/tables.toml`.
 
+/// The symbol, the precedence and the function of a binary operator.
 type Operator = (&'static str, u8, fn(f64, f64) -> f64);
 
-/// Operators and how strongly they bind. `<=` stands before `<`, its beginning.
+/// The binary operators. The first match is used, so `<=` must come before `<`.
 const OPERATORS: [Operator; 11] = [
     ("&", 0, |a, b| f64::from(a != 0.0 && b != 0.0)),
     ("<=", 1, |a, b| f64::from(a <= b)),
@@ -17,65 +18,69 @@ const OPERATORS: [Operator; 11] = [
     ("^", 4, |a, b| a.powi(b as i32)),
 ];
 
-/// The value of a formula, where `name` gives the values of names.
-pub fn value(formula: &str, name: &dyn Fn(&str) -> f64) -> f64 {
-    let mut reader = Reader {
+/// Evaluates a formula. `lookup` returns the value of a variable.
+///
+/// # Panics
+/// If the formula is malformed.
+pub fn evaluate(formula: &str, lookup: &dyn Fn(&str) -> f64) -> f64 {
+    let mut parser = Parser {
         rest: formula,
-        name,
+        lookup,
     };
-    let value = reader.formula(0);
+    let value = parser.expression(0);
     assert!(
-        reader.rest.is_empty(),
+        parser.rest.is_empty(),
         "`{formula}` is no formula from `{}` on",
-        reader.rest
+        parser.rest
     );
     value
 }
 
-struct Reader<'a> {
+/// A precedence-climbing parser that evaluates as it goes.
+struct Parser<'a> {
     rest: &'a str,
-    name: &'a dyn Fn(&str) -> f64,
+    lookup: &'a dyn Fn(&str) -> f64,
 }
 
-impl Reader<'_> {
-    /// Whether the rest begins with `sign`, which is then skipped.
-    fn skips(&mut self, sign: &str) -> bool {
-        let rest = self.rest.strip_prefix(sign);
+impl Parser<'_> {
+    /// Consumes `symbol` if the input starts with it, and returns whether it did.
+    fn consume(&mut self, symbol: &str) -> bool {
+        let rest = self.rest.strip_prefix(symbol);
         self.rest = rest.unwrap_or(self.rest).trim_start();
         rest.is_some()
     }
 
-    /// Reads as far as operators bind at least so strongly.
-    fn formula(&mut self, weakest: u8) -> f64 {
+    /// Evaluates an expression up to the first operator with a precedence below `min_precedence`.
+    fn expression(&mut self, min_precedence: u8) -> f64 {
         let mut value = self.operand();
-        while let Some((sign, strength, apply)) = OPERATORS
+        while let Some((symbol, precedence, apply)) = OPERATORS
             .iter()
-            .find(|(sign, ..)| self.rest.starts_with(sign))
-            && *strength >= weakest
+            .find(|(symbol, ..)| self.rest.starts_with(symbol))
+            && *precedence >= min_precedence
         {
-            self.skips(sign);
-            value = apply(value, self.formula(strength + 1));
+            self.consume(symbol);
+            value = apply(value, self.expression(precedence + 1));
         }
         value
     }
 
-    /// Reads a number, a name, a function or a formula in parentheses.
+    /// Evaluates a number, a variable, a function call or an expression in parentheses.
     fn operand(&mut self) -> f64 {
-        let is_of_word = |c: char| c.is_alphanumeric() || "_.".contains(c);
+        let is_word_char = |c: char| c.is_alphanumeric() || "_.".contains(c);
         let end = self
             .rest
-            .find(|c| !is_of_word(c))
+            .find(|c| !is_word_char(c))
             .unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest.trim_start();
-        if !self.skips("(") {
-            return word.parse().unwrap_or_else(|_| (self.name)(word));
+        if !self.consume("(") {
+            return word.parse().unwrap_or_else(|_| (self.lookup)(word));
         }
-        let mut arguments = vec![self.formula(0)];
-        while self.skips(",") {
-            arguments.push(self.formula(0));
+        let mut arguments = vec![self.expression(0)];
+        while self.consume(",") {
+            arguments.push(self.expression(0));
         }
-        assert!(self.skips(")"), "no `)` before `{}`", self.rest);
+        assert!(self.consume(")"), "no `)` before `{}`", self.rest);
         match (word, &arguments[..]) {
             ("", [value]) => *value,
             ("if", [condition, yes, no]) => *if *condition == 0.0 { no } else { yes },
@@ -101,7 +106,7 @@ mod tests {
             ("if(x >= 3 & x < 4, max(x, 5e1), 0)", 50.0),
             ("ceil(x / 2) + 1 <= 2", 0.0),
         ] {
-            let value = super::value(formula, &|name| if name == "x" { 3.0 } else { f64::NAN });
+            let value = super::evaluate(formula, &|name| if name == "x" { 3.0 } else { f64::NAN });
             assert_eq!(value.to_bits(), f64::to_bits(expected), "{formula}");
         }
     }

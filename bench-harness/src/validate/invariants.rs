@@ -1,9 +1,10 @@
-//! What holds in every run besides the conservation of requests, which the engine asserts itself.
+//! Invariants that every run must satisfy. The engine itself asserts the conservation of requests.
 
 use sim_core::model::result::Counts;
 
 use super::experiment::RunView;
 
+/// Panics if a run violates an invariant.
 pub fn check(run: &RunView<'_>) {
     let (scenario, result) = (run.scenario, run.result);
     let (mut total, mut measured) = (Counts::default(), Counts::default());
@@ -11,23 +12,23 @@ pub fn check(run: &RunView<'_>) {
         total.add(&node.total);
         measured.add(&node.measured);
     }
-    let answered = result.measured.with_latency();
-    // Buckets are less than a thousandth of their value wide.
-    let exact_ns = result.latency_sum_ns as f64 / answered as f64;
+    let responses = result.measured.with_latency();
+    // A histogram bucket is narrower than 0.1% of its value.
+    let exact_ns = result.latency_sum_ns as f64 / responses as f64;
     let error_ns = (result.latency.to_histogram().mean() - exact_ns).abs();
-    let is_mean_near = answered == 0 || error_ns <= 1e-3 * exact_ns + 1.0;
-    // With processor sharing, service times are rounded to whole nanoseconds.
+    let is_mean_near = responses == 0 || error_ns <= 1e-3 * exact_ns + 1.0;
     let busy_ns: u128 = result.servers.iter().map(|server| server.busy_ns).sum();
     let window = scenario.window();
     let window_ns = u128::from(window.end - window.start);
     let slots = scenario
         .servers
         .iter()
-        .flat_map(|g| (0..g.count).map(|_| u128::from(g.capacity)));
+        .flat_map(|group| (0..group.count).map(|_| u128::from(group.capacity)));
     let all_slots: u128 = slots.clone().sum();
     // Attempts that arrived in the window may be served after it.
     let later_ns = all_slots * u128::from(result.end_ns - window.end);
-    let most_service_ns = busy_ns + u128::from(result.served) + later_ns;
+    // Allow 1 ns per request, because processor sharing rounds service times to whole nanoseconds.
+    let max_service_ns = busy_ns + u128::from(result.served) + later_ns;
     let mut servers = result.servers.iter().zip(slots);
     for (holds, rule) in [
         (total == result.total, "load balancers have all requests"),
@@ -36,7 +37,7 @@ pub fn check(run: &RunView<'_>) {
             "load balancers have all measured requests",
         ),
         (
-            result.latency.count() == answered,
+            result.latency.count() == responses,
             "the histogram has all latencies",
         ),
         (is_mean_near, "the histogram has the mean latency"),
@@ -49,18 +50,18 @@ pub fn check(run: &RunView<'_>) {
             "requests that waited have a wait",
         ),
         (
-            result.service_sum_ns <= most_service_ns,
+            result.service_sum_ns <= max_service_ns,
             "servers are busy while they serve",
         ),
         (
-            servers.all(|(s, slots)| s.busy_ns <= slots * window_ns),
+            servers.all(|(server, slots)| server.busy_ns <= slots * window_ns),
             "slots limit the busy time",
         ),
         (
             result
                 .series
                 .iter()
-                .all(|b| u128::from(b.active) <= all_slots),
+                .all(|bin| u128::from(bin.active) <= all_slots),
             "slots limit the load",
         ),
     ] {

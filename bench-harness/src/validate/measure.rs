@@ -1,4 +1,6 @@
-//! What is measured in a run for a column of the tables. Times are in services unless the name says otherwise.
+//! The measurements that columns of the tables are compared with.
+//!
+//! Times are in mean service times unless the name of the measurement has a unit.
 
 use sim_core::base::latency_table::{bucket_of, highest_of};
 use sim_core::base::time::{SECOND, seconds};
@@ -10,10 +12,11 @@ use super::experiment::{RunView, SERVICE_NS};
 const UNIT: f64 = SERVICE_NS as f64;
 const UNIT_MS: f64 = UNIT / 1e6;
 
-/// NaN if the run has no such value. The number is `at` of the column.
+/// Extracts one value from a run, or NaN if the run has none. The second argument is the `at`
+/// parameter of the column, such as a quantile.
 pub type Measure = fn(&RunView<'_>, f64) -> f64;
 
-/// By the names that `data/oracles/tables.toml` uses.
+/// All measurements, by the names that `data/oracles/tables.toml` uses.
 pub const MEASURES: &[(&str, Measure)] = &[
     // Requests
     ("mean_latency", |run, _| {
@@ -41,20 +44,21 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("refused", |run, _| refused(run)),
     ("accounted", |run, _| run.share(Outcome::Ok) + refused(run)),
     ("throughput", |run, _| throughput(run)),
-    // Servers. Means over samples in time, so they do not follow from the sojourn times by Little's law.
+    // Servers. These are averages of samples, so they are not derived from the sojourn times by
+    // Little's law.
     ("in_system", |run, _| {
         run.sampled(|bin| (bin.active + bin.waiting) as f64)
     }),
     ("waiting", |run, _| run.sampled(|bin| bin.waiting as f64)),
-    // Poisson arrivals see time averages, so this is the share of requests that wait where they wait only if all
-    // slots are in use.
+    // Poisson arrivals see time averages. If requests wait only when all slots are in use, this is
+    // therefore the probability of waiting.
     ("all_busy", |run, _| {
         run.sampled(|bin| f64::from(bin.active >= run.scenario.slots()))
     }),
     ("busy", |run, _| busy(run)),
-    // Slots in use as the load balancer counts them: from the decision to the response.
+    // Slots in use as the load balancer counts them: from the selection to the response.
     ("taken", |run, _| busy(run) + throughput(run) * run.delay()),
-    // The same of one server, counted from 1.
+    // `taken` for a single server. Servers are numbered from 1.
     ("taken_of", |run, server| {
         let busy_ns = run.result.servers[server as usize - 1].busy_ns as f64;
         busy_ns / UNIT / run.window() * (1.0 / (1.0 - run.delay()))
@@ -63,7 +67,7 @@ pub const MEASURES: &[(&str, Measure)] = &[
         sum(run, |server| server.paused_ns + server.slowed_ns) / UNIT / run.window()
     }),
     ("utilization_of_busiest", utilization_of_busiest),
-    // Share of the attempts that found the server up: Poisson arrivals see time averages.
+    // The fraction of attempts that found the server up. Poisson arrivals see time averages.
     ("availability", |run, _| {
         let alive = sum(run, |server| server.admitted + server.full);
         alive / (alive + sum(run, |server| server.arrived_dead))
@@ -79,7 +83,8 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("mean_false_suspicion_s", |run, _| {
         run.metric(MetricId::FalseFailureShare) / false_failures_per_s(run)
     }),
-    // Samples are taken just after heartbeats are received, on a grid of quanta: half a quantum too long on average.
+    // Samples are taken on a grid of quanta, just after heartbeats are received. That overstates
+    // the age by half a quantum on average.
     ("mean_age_s", |run, _| {
         let samples: u64 = run.bins().iter().map(|bin| bin.view_samples).sum();
         let sum_ns: u128 = run.bins().iter().map(|bin| bin.view_age_sum_ns).sum();
@@ -91,8 +96,8 @@ pub const MEASURES: &[(&str, Measure)] = &[
     }),
     ("detection", |run, quantile| {
         let times = detections_s(run);
-        let place = (quantile * times.len() as f64).ceil() - 1.0;
-        times.get(place as usize).copied().unwrap_or(f64::NAN)
+        let index = (quantile * times.len() as f64).ceil() - 1.0;
+        times.get(index as usize).copied().unwrap_or(f64::NAN)
     }),
     ("suspicion_mean", |run, _| mean(&periods_to_suspicion(run))),
     ("suspicion_in_first", |run, _| {
@@ -116,7 +121,7 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("informed_after", informed_after),
 ];
 
-/// A quantile: the middle of the bucket that it falls into.
+/// Returns a quantile of the time at the server: the midpoint of the bucket that contains it.
 fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
     let Some(highest_ns) = run.result.latency.quantile_ns(quantile) else {
         return f64::NAN;
@@ -126,6 +131,7 @@ fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
     f64::midpoint(below_ns as f64, highest_of(bucket) as f64) / UNIT - run.delay()
 }
 
+/// Returns the fraction of the measured requests that got a response within `limit_s` seconds.
 fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
     let limit_ns = (limit_s * SECOND as f64) as u64;
     let histogram = run.result.latency.to_histogram();
@@ -136,7 +142,8 @@ fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
     count as f64 / run.result.measured.arrived as f64
 }
 
-/// By a full server, or by a load balancer that knows that all servers are full.
+/// Returns the fraction of requests that were refused, either by a full server or by a load
+/// balancer that considers all servers full.
 fn refused(run: &RunView<'_>) -> f64 {
     run.share(Outcome::Full) + run.share(Outcome::Rejected)
 }
@@ -149,18 +156,20 @@ fn sum(run: &RunView<'_>, count: impl Fn(&ServerResult) -> u64) -> f64 {
     run.result.servers.iter().map(count).sum::<u64>() as f64
 }
 
+/// Returns the mean number of slots in use, over all servers.
 fn busy(run: &RunView<'_>) -> f64 {
     let busy_ns: u128 = run.result.servers.iter().map(|server| server.busy_ns).sum();
     busy_ns as f64 / UNIT / run.window()
 }
 
-/// Of the servers with the highest planned utilization: the highest measured one would be biased.
+/// Returns the utilization of the servers with the highest planned utilization. Taking the highest
+/// measured utilization instead would be biased upward.
 fn utilization_of_busiest(run: &RunView<'_>, _: f64) -> f64 {
     let groups = run.scenario.servers.iter();
     let planned: Vec<f64> = groups.map(|group| group.weight / group.speed).collect();
-    let most = planned.iter().copied().fold(0.0, f64::max);
+    let highest = planned.iter().copied().fold(0.0, f64::max);
     let servers = planned.iter().zip(&run.result.servers);
-    let busiest = servers.filter(|&(&planned, _)| planned > most * (1.0 - 1e-6));
+    let busiest = servers.filter(|&(&planned, _)| planned > highest * (1.0 - 1e-6));
     mean(
         &busiest
             .map(|(_, server)| server.busy_ns as f64)
@@ -169,27 +178,33 @@ fn utilization_of_busiest(run: &RunView<'_>, _: f64) -> f64 {
         / run.window()
 }
 
-/// Of a pair of load balancer and server.
+/// Returns how often one load balancer wrongly marks one server as down, per second.
 fn false_failures_per_s(run: &RunView<'_>) -> f64 {
     let pairs = run.result.servers.len() * run.result.nodes.len();
     run.metric(MetricId::FalseFailuresTotal) / pairs as f64 / seconds(run.result.end_ns)
 }
 
-/// Times from crash to detection [s], in order; 0 if the server was suspected already.
+/// Returns the sorted times from a crash to its detection, in seconds. The time is 0 if the server
+/// was already suspected.
 fn detections_s(run: &RunView<'_>) -> Vec<f64> {
     let nodes = || run.result.nodes.iter().map(|node| &node.detection);
-    let mut times = vec![0.0; nodes().map(|found| found.crashed_unused as usize).sum()];
+    let mut times = vec![
+        0.0;
+        nodes()
+            .map(|detection| detection.crashed_unused as usize)
+            .sum()
+    ];
     times.extend(
         nodes()
-            .flat_map(|found| &found.detection_ns)
+            .flat_map(|detection| &detection.detection_ns)
             .map(|&ns| seconds(ns)),
     );
     times.sort_by(f64::total_cmp);
     times
 }
 
-/// From each crash of a member to the first probe without a response, in whole probe intervals from 1. The
-/// suspicion follows one interval after the probe.
+/// Returns the time from each crash of a member to the first unanswered probe, in whole probe
+/// intervals starting at 1. The suspicion follows one interval after that probe.
 fn periods_to_suspicion(run: &RunView<'_>) -> Vec<f64> {
     let times_ns = run.result.membership.first_suspicion_ns.iter();
     times_ns
@@ -205,16 +220,18 @@ fn share(values: &[f64], is_counted: impl Fn(f64) -> bool) -> f64 {
     values.iter().filter(|&&value| is_counted(value)).count() as f64 / values.len() as f64
 }
 
-/// The mean of a value over all reports, by the rounds until all load balancers knew them.
+/// Returns the mean, over all heartbeats, of a function of the number of gossip rounds that the
+/// heartbeat needed to reach all load balancers.
 ///
-/// The first one receives a report one quantum after a round has begun. What it then sends arrives a whole number
-/// of rounds later; a load balancer that asks in that round has it one quantum later.
+/// The first load balancer receives a heartbeat one quantum after a round has begun. What it then
+/// pushes arrives a whole number of rounds later. A load balancer that pulls in that round has the
+/// heartbeat one quantum later.
 fn mean_of_rounds(run: &RunView<'_>, value: impl Fn(f64) -> f64) -> f64 {
     let round_in_quanta = (SERVICE_NS / run.scenario.engine.quantum_ns) as f64;
     let histogram = run.result.consistency.convergence.to_histogram();
     let (mut sum, mut count) = (0.0, 0.0);
     for step in histogram.iter_recorded() {
-        // Times are whole quanta, buckets are not.
+        // Times are whole quanta, but bucket boundaries are not, so round.
         let quanta = step.value_iterated_to() as f64 / run.scenario.engine.quantum_ns as f64;
         let times = step.count_since_last_iteration() as f64;
         sum += value((quanta.round() / round_in_quanta).ceil()) * times;
@@ -223,9 +240,11 @@ fn mean_of_rounds(run: &RunView<'_>, value: impl Fn(f64) -> f64) -> f64 {
     sum / count
 }
 
-/// Mean share of load balancers that know a report at the `round`-th sample after it was sent.
+/// Returns the mean fraction of load balancers that have a heartbeat at the `round`-th sample after
+/// it was sent.
 ///
-/// A load balancer that knows it has a view as old as the report, any other one a view older by a whole interval.
+/// The fraction follows from the mean age of the views. A view that has the heartbeat is as old as
+/// the heartbeat, and any other view is older by one heartbeat interval.
 fn informed_after(run: &RunView<'_>, round: f64) -> f64 {
     let (nodes, servers) = (
         run.result.nodes.len() as f64,
@@ -241,11 +260,12 @@ fn informed_after(run: &RunView<'_>, round: f64) -> f64 {
             continue;
         }
         let samples = u128::from(bin.view_samples);
-        let old = (bin.view_age_sum_ns - samples * age_ns) / interval_ns;
-        // Every `stride`-th view is sampled, from the first on; the first ones received the reports directly.
+        let stale = (bin.view_age_sum_ns - samples * age_ns) / interval_ns;
+        // Every `stride`-th view is sampled, starting with the first. The first views received the
+        // heartbeats directly.
         let stride = (nodes * servers as f64 / samples as f64).ceil() as u64;
         let direct = u128::from(servers.div_ceil(stride));
-        let others = (samples as f64 - (old + direct) as f64) / (samples - direct) as f64;
+        let others = (samples as f64 - (stale + direct) as f64) / (samples - direct) as f64;
         shares.push((1.0 + (nodes - 1.0) * others) / nodes);
     }
     mean(&shares)

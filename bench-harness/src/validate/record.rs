@@ -1,4 +1,4 @@
-//! The results of a validation and their file.
+//! The results of a validation, and the file `validation.csv` that stores them.
 
 use std::io;
 use std::path::Path;
@@ -9,43 +9,50 @@ use super::rule::Verdict;
 use crate::error::StoreError;
 use crate::files::write_whole;
 
-/// A target and what came of it: a row of `validation.csv`. Values are in the units of the table.
+/// The result for one target: a row of `validation.csv`. Values are in the units of its table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Comparison {
-    /// Row of the table, and the way it was run.
+    /// The ID of the table row, followed by `@` and the variant if there is one.
     pub case: String,
+    /// The name of the table in `data/oracles`.
     pub table: String,
-    /// Column of the table.
+    /// The column of the table.
     pub metric: String,
+    /// The name of the rule by which the result was judged.
     pub rule: String,
+    /// The known value.
     pub theory: f64,
-    /// Its standard error, or half of a stated range.
+    /// The standard error of the known value, or half of its stated range.
     pub theory_se: f64,
-    /// Mean over the replications.
+    /// The mean over the replications.
     pub simulated: f64,
-    /// Half the width of its 99 % interval.
+    /// The half-width of the 99% confidence interval of `simulated`.
     pub half_width: f64,
-    /// Widest half interval that can tell.
+    /// The largest `half_width` that is precise enough for a verdict.
     pub widest: f64,
-    /// Largest distance between `simulated` and `theory` that agrees.
+    /// The largest difference between `simulated` and `theory` that counts as agreement.
     pub allowed: f64,
-    /// Measured time of each replication [services].
+    /// The measurement window of each replication, in mean service times.
     pub window: f64,
+    /// The seed of the measurement.
     pub seed: u64,
-    /// 1, or higher if it was measured again.
+    /// 1 for the first measurement, and 2 or 3 for a repeat.
     pub round: u64,
-    /// What the first measurement that could tell said.
+    /// The verdict before the last repeat. Without a repeat it equals `verdict`.
     pub first: Verdict,
+    /// The final verdict.
     pub verdict: Verdict,
-    /// The program and the options that measured it.
+    /// Identifies the binary and the options that produced the result.
     pub measured_by: String,
 }
 
+/// Reads the results from a CSV file.
 pub fn read(file: &Path) -> io::Result<Vec<Comparison>> {
     let mut reader = csv::Reader::from_path(file)?;
     Ok(reader.deserialize().collect::<Result<_, _>>()?)
 }
 
+/// Writes the results to a CSV file atomically.
 pub fn write<'a>(
     file: &Path,
     results: impl Iterator<Item = &'a Comparison> + Clone,

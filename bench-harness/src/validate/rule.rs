@@ -1,57 +1,68 @@
-//! When a simulated value agrees with a known one.
+//! The statistical test that decides whether a simulated value agrees with a known one.
 
 use serde::{Deserialize, Serialize};
 use sim_core::base::statistics::{mean_interval, student_t};
 
+/// The number of replications in every measurement.
 pub const REPLICATIONS: u32 = 20;
-/// Confidence of the interval of one target.
+/// The confidence level of the interval of one target.
 pub const CONFIDENCE: f64 = 0.99;
-/// The first round may have as many misses as a correct simulator has with this probability.
+/// The probability with which a correct simulator stays within [`misses_allowed`].
 pub const CONFIDENCE_OF_ALL: f64 = 0.999;
 
-/// Values in the tables are written to 12 digits.
+/// The relative rounding error of the values in the tables, which have 12 digits.
 const ROUNDING: f64 = 1e-11;
 
-/// How well a target must be known, as shares of the known value.
+/// The precision that a target requires. `data/oracles/tables.toml` defines the rules.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
+    /// The maximum half-width of the confidence interval, as a fraction of the known value.
     widest: f64,
-    /// A half interval of this width is always narrow enough.
+    /// An absolute half-width that is always narrow enough, for known values near zero.
     #[serde(default)]
     least: f64,
+    /// The accepted systematic error, as a fraction of the known value.
     #[serde(default)]
     tolerance: f64,
 }
 
+/// The outcome of comparing a simulated value with a known one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
+    /// The values agree.
     Pass,
+    /// The values differ by more than is allowed.
     Miss,
-    /// The interval is too wide to tell.
+    /// The confidence interval is too wide to decide.
     TooWide,
-    /// Some replication gave no value.
+    /// At least one replication gave no value.
     NoValue,
 }
 
+/// A verdict and the numbers behind it.
 #[derive(Clone, Copy, Debug)]
-pub struct Judgement {
+pub struct Judgment {
+    /// The mean over the replications.
     pub mean: f64,
+    /// The half-width of the confidence interval of the mean.
     pub half_width: f64,
-    /// Largest distance between the mean and the known value that agrees.
+    /// The largest difference between the mean and the known value that counts as agreement.
     pub allowed: f64,
+    /// The outcome of the comparison.
     pub verdict: Verdict,
 }
 
 impl Rule {
-    /// Widest half interval that can tell.
+    /// Returns the largest half-width that is precise enough for a verdict on this known value.
     pub fn widest(&self, known: f64) -> f64 {
         f64::max(self.widest * known.abs(), self.least)
     }
 
-    /// Compares one value per replication with a known one, which has a standard error or may be off by `range`.
-    pub fn judge(&self, known: f64, error: f64, range: f64, values: &[f64]) -> Judgement {
+    /// Compares one value per replication with a known value. `error` is the standard error of the
+    /// known value, and `range` is its stated maximum deviation.
+    pub fn judge(&self, known: f64, error: f64, range: f64, values: &[f64]) -> Judgment {
         let interval = mean_interval(values, CONFIDENCE);
         let (mean, half_width) = interval.map_or((f64::NAN, f64::INFINITY), |i| {
             (i.mean, i.half_width.unwrap_or(f64::INFINITY))
@@ -70,7 +81,7 @@ impl Rule {
         } else {
             Verdict::Pass
         };
-        Judgement {
+        Judgment {
             mean,
             half_width,
             allowed,
@@ -79,16 +90,17 @@ impl Rule {
     }
 }
 
-/// How many of `targets` a correct simulator misses at most: the [`CONFIDENCE_OF_ALL`] quantile of a binomial distribution.
+/// Returns how many of `targets` a correct simulator may miss by chance in the first round. This is
+/// the [`OVERALL_CONFIDENCE`] quantile of a binomial distribution.
 pub fn misses_allowed(targets: usize) -> usize {
     let (n, miss) = (targets as f64, 1.0 - CONFIDENCE);
-    let mut chance = libm::pow(CONFIDENCE, n);
-    let mut sum = chance;
+    let mut probability = libm::pow(CONFIDENCE, n);
+    let mut sum = probability;
     let mut allowed = 0;
     while sum < CONFIDENCE_OF_ALL && allowed < targets {
         allowed += 1;
-        chance *= (n - allowed as f64 + 1.0) / allowed as f64 * miss / CONFIDENCE;
-        sum += chance;
+        probability *= (n - allowed as f64 + 1.0) / allowed as f64 * miss / CONFIDENCE;
+        sum += probability;
     }
     allowed
 }
@@ -98,30 +110,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn near_and_narrow_passes_and_nothing_else_does() {
+    fn only_a_close_mean_with_a_narrow_interval_passes() {
         let rule = |widest| Rule {
             widest,
             least: 0.0,
             tolerance: 0.0,
         };
-        let judged = |widest, error, mean: f64, by: f64| {
+        let verdict_for = |widest, error, mean: f64, spread: f64| {
             let values: Vec<f64> = (0..20)
-                .map(|i| mean + if i % 2 == 0 { by } else { -by })
+                .map(|i| mean + if i % 2 == 0 { spread } else { -spread })
                 .collect();
             rule(widest).judge(10.0, error, 0.0, &values).verdict
         };
         // 20 values 10 +- 0.1: the half width is 2.861 x 0.1026 / sqrt(20) = 0.0656.
-        assert_eq!(judged(0.01, 0.0, 10.06, 0.1), Verdict::Pass);
-        assert_eq!(judged(0.01, 0.0, 10.07, 0.1), Verdict::Miss);
-        assert_eq!(judged(0.01, 0.0, 10.0, 0.2), Verdict::TooWide);
-        assert_eq!(judged(0.02, 0.0, 10.0, 0.2), Verdict::Pass);
-        // The known value has an error of its own: 2.861 x 0.01 more, added as squares.
-        assert_eq!(judged(0.01, 0.01, 10.07, 0.1), Verdict::Pass);
-        assert_eq!(judged(0.01, 0.0, f64::NAN, 0.1), Verdict::NoValue);
+        assert_eq!(verdict_for(0.01, 0.0, 10.06, 0.1), Verdict::Pass);
+        assert_eq!(verdict_for(0.01, 0.0, 10.07, 0.1), Verdict::Miss);
+        assert_eq!(verdict_for(0.01, 0.0, 10.0, 0.2), Verdict::TooWide);
+        assert_eq!(verdict_for(0.02, 0.0, 10.0, 0.2), Verdict::Pass);
+        // The known value has its own error, which adds 2.861 x 0.01 in quadrature.
+        assert_eq!(verdict_for(0.01, 0.01, 10.07, 0.1), Verdict::Pass);
+        assert_eq!(verdict_for(0.01, 0.0, f64::NAN, 0.1), Verdict::NoValue);
     }
 
     #[test]
-    fn as_many_misses_are_allowed_as_chance_makes() {
+    fn allowed_misses_follow_the_binomial_distribution() {
         assert_eq!(
             [misses_allowed(0), misses_allowed(1), misses_allowed(10)],
             [0, 1, 2]

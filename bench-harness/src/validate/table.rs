@@ -1,4 +1,4 @@
-//! From the rows of `data/oracles/*.csv` to cases, as `data/oracles/tables.toml` says.
+//! Builds the cases from the rows of `data/oracles/*.csv`, as `data/oracles/tables.toml` specifies.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -16,41 +16,46 @@ static TABLES: LazyLock<Tables> = LazyLock::new(|| {
         .unwrap_or_else(|error| panic!("data/oracles/tables.toml: {error}"))
 });
 
-/// `tables.toml`, which explains its keys.
+/// The content of `tables.toml`, whose comments explain the keys.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Tables {
     quick: Vec<String>,
     rules: BTreeMap<String, Rule>,
-    common: BTreeMap<String, Text>,
+    common: BTreeMap<String, Template>,
     table: Vec<Table>,
 }
 
+/// Describes how the rows of one CSV file become cases.
 #[derive(Deserialize)]
 struct Table {
     name: String,
+    /// The variants in which each row is run.
     #[serde(default = "one_way")]
     ways: Vec<String>,
+    /// A condition that selects the rows to use.
     when: Option<String>,
     compare: Vec<Column>,
     #[serde(flatten)]
-    texts: BTreeMap<String, Text>,
+    texts: BTreeMap<String, Template>,
 }
 
+/// A named template in `tables.toml`. It may contain `${...}` placeholders.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Text {
+enum Template {
     Number(f64),
     Plain(String),
-    /// Copies of a text, in which `i` counts from 1.
+    /// Concatenated copies of a template, in which the variable `i` counts from 1.
     Copies {
         copies: String,
         text: String,
     },
-    /// A text for each cell of one column.
+    /// A choice of templates, selected by the row's cell in one column.
     ByCell(BTreeMap<String, BTreeMap<String, String>>),
 }
 
+/// A column of known values, and how to measure and judge it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Column {
@@ -68,33 +73,47 @@ fn one_way() -> Vec<String> {
     vec![String::new()]
 }
 
-/// One run of one row, or of rows that are compared in the same run.
+/// One scenario to simulate and the known values to compare it with. It comes from one row, or from
+/// several rows that share a scenario.
 #[derive(Clone)]
 pub struct Case {
+    /// The name of the table.
     pub table: &'static str,
+    /// The unique name of the case.
     pub name: String,
+    /// The scenario.
     pub experiment: Experiment,
+    /// The known values.
     pub targets: Vec<Target>,
 }
 
+/// A known value and the measurement that should agree with it.
 #[derive(Clone)]
 pub struct Target {
-    /// The row and the way it is run.
+    /// The ID of the table row, followed by `@` and the variant if there is one.
     pub case: String,
+    /// The column of the table.
     pub column: &'static str,
+    /// The name of `rule` in `tables.toml`.
     pub rule_name: &'static str,
+    /// The required precision.
     pub rule: &'static Rule,
+    /// The known value.
     pub known: f64,
-    /// Standard error of the known value.
+    /// The standard error of the known value.
     pub error: f64,
-    /// How far the known value may be off, if that is stated instead.
+    /// The maximum deviation of the known value, if its source states a range instead of an error.
     pub range: f64,
+    /// Extracts the simulated value from a run.
     pub measure: Measure,
+    /// The parameter of `measure`.
     pub at: f64,
+    /// The divisor that is applied to the simulated value.
     pub per: f64,
 }
 
-/// All cases, or those of `--quick`, whose name contains `only` or whose table has this name.
+/// Returns the cases. `quick` keeps only those of `--quick`. `only` keeps those whose name contains
+/// it or whose table has that name.
 pub fn cases(quick: bool, only: Option<&str>) -> Vec<Case> {
     let mut cases = Vec::new();
     TABLES
@@ -108,6 +127,7 @@ pub fn cases(quick: bool, only: Option<&str>) -> Vec<Case> {
     cases
 }
 
+/// Returns the names of all tables.
 pub fn table_names() -> Vec<&'static str> {
     TABLES
         .table
@@ -147,7 +167,7 @@ impl Table {
     }
 }
 
-/// A row that is run in one way.
+/// A table row in one of its variants, which `tables.toml` calls ways.
 #[derive(Clone)]
 struct Row {
     table: &'static Table,
@@ -156,23 +176,24 @@ struct Row {
 }
 
 impl Row {
-    fn name(&self, of: &str) -> String {
+    /// Expands the template `key` and appends the variant.
+    fn name(&self, key: &str) -> String {
         let separator = if self.way.is_empty() { "" } else { "@" };
-        format!("{}{separator}{}", self.text(of), self.way)
+        format!("{}{separator}{}", self.text(key), self.way)
     }
 
     fn targets(&self) -> Vec<Target> {
         let holds = |when: &Option<String>| when.iter().all(|when| self.holds(when));
         let or_one = |formula: &Option<String>| self.number(formula.as_deref().unwrap_or("1"));
         let Table { compare, when, .. } = self.table;
-        let of_row = compare
+        let columns = compare
             .iter()
             .filter(|column| holds(when) && holds(&column.when));
-        let targets = of_row.map(|column| {
+        let targets = columns.map(|column| {
             let name = column.name.as_str();
             let cell = |suffix| self.cells.get(&format!("{name}_{suffix}"));
             let measure = column.measure.as_deref().unwrap_or(name);
-            let of_measure = MEASURES.iter().find(|(name, _)| *name == measure);
+            let entry = MEASURES.iter().find(|(name, _)| *name == measure);
             Target {
                 case: self.name("case_id"),
                 column: name,
@@ -181,14 +202,12 @@ impl Row {
                 known: self.number(column.known.as_deref().unwrap_or(name)),
                 error: cell("se").map_or(0.0, |cell| number(cell)),
                 range: cell("range").map_or(0.0, |cell| number(cell)),
-                measure: of_measure
-                    .unwrap_or_else(|| panic!("no measure `{measure}`"))
-                    .1,
+                measure: entry.unwrap_or_else(|| panic!("no measure `{measure}`")).1,
                 at: or_one(&column.at),
                 per: or_one(&column.per),
             }
         });
-        // An empty cell is no target.
+        // An empty cell has no known value.
         targets.filter(|target| !target.known.is_nan()).collect()
     }
 
@@ -206,29 +225,30 @@ impl Row {
         }
     }
 
-    /// What a name stands for.
+    /// Expands a name. The table's templates take precedence, then the row's cells, then
+    /// `[common]`.
     fn text(&self, name: &str) -> String {
-        let of_table = self.table.texts.get(name);
-        if of_table.is_none() && (self.cells.contains_key(name) || self.is_way(name)) {
+        let table_template = self.table.texts.get(name);
+        if table_template.is_none() && (self.cells.contains_key(name) || self.is_way(name)) {
             return self.cell(name).to_owned();
         }
-        let text = of_table.or_else(|| TABLES.common.get(name));
+        let text = table_template.or_else(|| TABLES.common.get(name));
         match text.unwrap_or_else(|| panic!("{}: no `{name}`", self.table.name)) {
-            Text::Number(number) => number.to_string(),
-            Text::Plain(text) => self.filled(text),
-            Text::Copies { copies, text } => {
+            Template::Number(number) => number.to_string(),
+            Template::Plain(text) => self.expand(text),
+            Template::Copies { copies, text } => {
                 let copy = |i: u32| {
                     let mut row = self.clone();
                     row.cells.insert("i".to_owned(), i.to_string());
-                    row.filled(text)
+                    row.expand(text)
                 };
                 (1..=self.number(copies) as u32).map(copy).collect()
             }
-            Text::ByCell(columns) => {
+            Template::ByCell(columns) => {
                 let (column, texts) = columns.first_key_value().expect("a column");
                 let cell = self.cell(column);
                 let text = texts.get(cell).or_else(|| texts.get("else"));
-                self.filled(text.unwrap_or_else(|| panic!("no `{name}` for {column} = `{cell}`")))
+                self.expand(text.unwrap_or_else(|| panic!("no `{name}` for {column} = `{cell}`")))
             }
         }
     }
@@ -237,6 +257,8 @@ impl Row {
         name == "way" || self.table.ways.iter().any(|way| way == name)
     }
 
+    /// Returns the cell of a column. The name of a variant acts as a column that is 1 while that
+    /// variant is run, and 0 otherwise.
     fn cell(&self, column: &str) -> &str {
         match column {
             "way" => self.way,
@@ -249,30 +271,30 @@ impl Row {
         }
     }
 
-    /// The value of a formula; a name that stands for no number is NaN in it.
+    /// Evaluates a formula. A name that does not expand to a number is NaN.
     fn number(&self, formula: &str) -> f64 {
-        formula::value(formula, &|name| number(&self.text(name)))
+        formula::evaluate(formula, &|name| number(&self.text(name)))
     }
 
-    /// Conditions are 1 or 0.
+    /// Evaluates a condition, which is a formula with the value 1 or 0.
     fn holds(&self, condition: &str) -> bool {
         self.number(condition) > 0.5
     }
 
-    /// A text with every `${...}` replaced.
-    fn filled(&self, text: &str) -> String {
+    /// Replaces every `${...}` in a template.
+    fn expand(&self, text: &str) -> String {
         let mut parts = text.split("${");
-        let mut filled = parts.next().unwrap_or_default().to_owned();
+        let mut expanded = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             let (formula, rest) = part.split_once('}').expect("`}` after `${`");
             if formula.contains(|c: char| !c.is_alphanumeric() && c != '_') {
-                filled += &self.number(formula).to_string();
+                expanded += &self.number(formula).to_string();
             } else {
-                filled += &self.text(formula);
+                expanded += &self.text(formula);
             }
-            filled += rest;
+            expanded += rest;
         }
-        filled
+        expanded
     }
 }
 
@@ -284,9 +306,9 @@ fn number(text: &str) -> f64 {
 mod tests {
     use super::*;
 
-    /// A row that is left out by mistake changes the number of cases or targets.
+    /// The counts catch a row that is dropped by mistake.
     #[test]
-    fn every_row_is_a_scenario_and_none_is_lost() {
+    fn every_row_becomes_a_valid_scenario() {
         let cases = cases(false, None);
         let mut names: Vec<&str> = cases.iter().map(|case| case.name.as_str()).collect();
         let targets: usize = cases.iter().map(|case| case.targets.len()).sum();

@@ -1,9 +1,16 @@
-//! Real proxies against lbsim: the runs recorded in `data/calibration`, replayed with the same arrivals and the same work.
+//! Compares lbsim with measurements of real proxies.
 //!
-//! The quick test takes the cells of `quick` in `cells.toml`, which a wrong rule changed most: HAProxy's order of servers with
-//! weights (6 % of the mean), its uneven ring (5 %), its attempts on a dead server under `leastconn` (40 %), Envoy's deadlines
-//! with slow starts (10 %), and when it looks for outliers; beside them its retries, its panic and other failures. `cargo xtask
-//! campaign` takes all. With `cargo xtask calibrate haproxy`, the installed program takes the place of lbsim.
+//! The runs recorded in `data/calibration` are replayed with the same arrivals and service times. A
+//! **cell** is one proxy with one configuration.
+//!
+//! By default only the cells listed under `quick` in `cells.toml` run. They are the most sensitive
+//! to a modeling error: HAProxy's order of weighted servers (6% of the mean latency), its uneven
+//! hash ring (5%), its attempts on a crashed server under `leastconn` (40%), Envoy's deadlines with
+//! slow start (10%), and the timing of Envoy's outlier detection. They also cover Envoy's retries,
+//! its panic mode and other failures.
+//!
+//! `cargo xtask campaign` runs all cells. `cargo xtask calibrate haproxy` runs the installed proxy
+//! in place of lbsim, to check or renew the recordings.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -19,9 +26,9 @@ use sim_core::report::columns::metric;
 
 use crate::real::{self, REAL};
 
-/// Those of the real runs of each cell.
+/// The seeds of the recorded runs of each cell.
 const SEEDS: [u32; 4] = [1, 2, 3, 4];
-/// Means over the four runs, and how often each may differ by the tolerance of `steady.csv`.
+/// The latency metrics that are compared, each with its multiple of the tolerance in `steady.csv`.
 const LATENCIES: [(&str, f64); 4] = [
     ("latency_ms_mean", 1.0),
     ("latency_ms_p50", 3.0),
@@ -29,7 +36,7 @@ const LATENCIES: [(&str, f64); 4] = [
     ("latency_ms_p99", 3.0),
 ];
 
-/// By the names of the columns.
+/// A CSV row, by column name.
 type Row = BTreeMap<String, String>;
 
 static CELLS: LazyLock<toml::Table> = LazyLock::new(|| {
@@ -38,7 +45,8 @@ static CELLS: LazyLock<toml::Table> = LazyLock::new(|| {
         .expect("cells.toml is TOML")
 });
 
-/// Python's `random.Random(seed)`, from which the recorded runs drew: the Mersenne Twister MT19937.
+/// Generates the requests of the recorded runs. They used Python's `random.Random(seed)`, so this
+/// reimplements its Mersenne Twister (MT19937).
 struct Schedule {
     state: [u32; 624],
     next: usize,
@@ -49,7 +57,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn new(seed: u32, rate_per_s: f64, service_ms: f64, end_ns: Nanos) -> Self {
+    fn new_blocks(seed: u32, rate_per_s: f64, service_ms: f64, end_ns: Nanos) -> Self {
         let mut state = [19_650_218_u32; 624];
         let mixed = |before: u32, factor: u32| (before ^ (before >> 30)).wrapping_mul(factor);
         for i in 1..624 {
@@ -92,7 +100,7 @@ impl Schedule {
         drawn ^ (drawn >> 18)
     }
 
-    /// Below 1.
+    /// Returns a uniform number in [0, 1), like Python's `random()`.
     fn random(&mut self) -> f64 {
         let (high, low) = (f64::from(self.draw() >> 5), f64::from(self.draw() >> 6));
         (high * 67_108_864.0 + low) / 9_007_199_254_740_992.0
@@ -106,6 +114,7 @@ impl Schedule {
         std::iter::from_fn(|| self.next().expect("no error")).collect()
     }
 
+    /// Returns a uniform integer below `count`, like Python's `randrange(count)`.
     fn below(&mut self, count: u32) -> u64 {
         let unused_bits = count.leading_zeros();
         std::iter::repeat_with(|| self.draw() >> unused_bits)
@@ -128,27 +137,27 @@ impl TraceSource for Schedule {
     }
 }
 
-/// What people ask a language model: ten questions a second, with those before them in common.
-struct Recorded {
+/// The prompts of the recorded LLM runs: ten per second, many of them with shared prefixes.
+struct PromptTrace {
     times_ns: std::vec::IntoIter<Nanos>,
     prompts: Arc<[RecordedPrompt]>,
     next: u32,
 }
 
-impl Recorded {
-    fn new(kind: &str, seed: u32, length_s: f64) -> Self {
-        let dice = Schedule::new(seed, 0.0, 0.0, 0);
+impl PromptTrace {
+    fn new_blocks(kind: &str, seed: u32, length_s: f64) -> Self {
+        let rng = Schedule::new(seed, 0.0, 0.0, 0);
         let mut prompts = match kind {
-            "documents" => documents(dice, length_s, 0.0),
-            "a hot document" => documents(dice, length_s, 0.6),
-            _ => conversations(dice, length_s),
+            "documents" => documents(rng, length_s, 0.0),
+            "a hot document" => documents(rng, length_s, 0.6),
+            _ => conversations(rng, length_s),
         };
         prompts.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         let at_ms = |(at_s, _): &(f64, _)| (at_s * 1e3) as u64;
         let first_ms = at_ms(&prompts[0]);
         let times_ns: Vec<Nanos> = prompts
             .iter()
-            .map(|asked| (at_ms(asked) - first_ms) * MILLISECOND)
+            .map(|prompt| (at_ms(prompt) - first_ms) * MILLISECOND)
             .collect();
         let prompts = prompts.into_iter().map(|(_, prompt)| prompt).collect();
         Self {
@@ -159,7 +168,7 @@ impl Recorded {
     }
 }
 
-impl TraceSource for Recorded {
+impl TraceSource for PromptTrace {
     fn next(&mut self) -> Result<Option<TraceRecord>, String> {
         let prompt = Some(self.next);
         self.next += 1;
@@ -176,14 +185,15 @@ impl TraceSource for Recorded {
     }
 }
 
-/// Times [s], and questions about one of 150 documents; in the second half the share `hot` is about the first.
-fn documents(mut dice: Schedule, length_s: f64, hot: f64) -> Vec<(f64, RecordedPrompt)> {
-    let (mut prompts, mut at_s, mut new) = (Vec::new(), dice.exponential(0.1), 1_000_000..);
+/// Generates questions about one of 150 documents, each with its arrival time in seconds. In the
+/// second half of the run, the fraction `hot` of them is about the first document.
+fn documents(mut rng: Schedule, length_s: f64, hot: f64) -> Vec<(f64, RecordedPrompt)> {
+    let (mut prompts, mut at_s, mut new_blocks) = (Vec::new(), rng.exponential(0.1), 1_000_000..);
     while at_s < length_s {
-        let is_hot = at_s > length_s / 2.0 && dice.random() < hot;
-        let document = if is_hot { 0 } else { 12 * dice.below(150) };
+        let is_hot = at_s > length_s / 2.0 && rng.random() < hot;
+        let document = if is_hot { 0 } else { 12 * rng.below(150) };
         let blocks = (document..document + 12)
-            .chain(new.by_ref().take(3))
+            .chain(new_blocks.by_ref().take(3))
             .collect();
         prompts.push((
             at_s,
@@ -192,34 +202,35 @@ fn documents(mut dice: Schedule, length_s: f64, hot: f64) -> Vec<(f64, RecordedP
                 blocks,
             },
         ));
-        at_s += dice.exponential(0.1);
+        at_s += rng.exponential(0.1);
     }
     prompts
 }
 
-/// Times [s], and the six questions of each conversation, 20 s apart.
-fn conversations(mut dice: Schedule, length_s: f64) -> Vec<(f64, RecordedPrompt)> {
-    let (mut prompts, mut new) = (Vec::new(), 1_000_000..);
-    let mut begin_s = dice.exponential(0.6) - 120.0;
+/// Generates conversations of six questions that are 20 s apart on average. Each prompt comes with
+/// its arrival time in seconds.
+fn conversations(mut rng: Schedule, length_s: f64) -> Vec<(f64, RecordedPrompt)> {
+    let (mut prompts, mut new_blocks) = (Vec::new(), 1_000_000..);
+    let mut begin_s = rng.exponential(0.6) - 120.0;
     while begin_s < length_s {
-        let (system, mut at_s) = (2 * dice.below(10), begin_s);
-        let mut said = vec![system, system + 1];
+        let (system, mut at_s) = (2 * rng.below(10), begin_s);
+        let mut history = vec![system, system + 1];
         for _ in 0..6 {
-            said.extend(new.next());
+            history.extend(new_blocks.next());
             if (0.0..length_s).contains(&at_s) {
-                let tokens = [said.len() as u32 * BLOCK, 300];
-                let blocks = said.clone().into();
+                let tokens = [history.len() as u32 * BLOCK, 300];
+                let blocks = history.clone().into();
                 prompts.push((at_s, RecordedPrompt { tokens, blocks }));
             }
-            said.extend(new.next());
-            at_s += dice.exponential(20.0);
+            history.extend(new_blocks.next());
+            at_s += rng.exponential(20.0);
         }
-        begin_s += dice.exponential(0.6);
+        begin_s += rng.exponential(0.6);
     }
     prompts
 }
 
-/// The scenario of a file of cells, with settings like `duration='60s'`.
+/// Parses the scenario of a calibration file with lists of overrides such as `duration='60s'`.
 fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Scenario {
     let settings = settings
         .iter()
@@ -232,13 +243,13 @@ fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Scenario {
     Scenario::parse(text, &settings, &|_| Err(String::new())).expect("a scenario")
 }
 
-/// Means of metrics over the runs of a cell.
-fn found(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
+/// Runs a cell with each seed and returns the mean of each metric.
+fn measure_cell(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
     let scenario = scenario(&CELLS, &[&CELLS["cells"][cell]["lbsim"]]);
     let slots = scenario
         .servers
         .iter()
-        .map(|of| f64::from(of.count * of.capacity) * of.speed);
+        .map(|group| f64::from(group.count * group.capacity) * group.speed);
     let rate_per_s = load * slots.sum::<f64>() / 0.04;
     let run = |seed: u32| {
         let scenario = Scenario {
@@ -247,11 +258,13 @@ fn found(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
         };
         let schedule = Schedule::new(seed, rate_per_s, 40.0, scenario.duration_ns);
         if REAL.is_some() {
-            let (own, label) = (
-                (&*CELLS, &CELLS["cells"][cell]),
-                format!("{cell},{load},{seed}"),
-            );
-            return real::measure(own, &scenario, &schedule.all(), (&label, metrics));
+            let label = format!("{cell},{load},{seed}");
+            let cell = real::Cell {
+                file: &CELLS,
+                settings: &CELLS["cells"][cell],
+                label: &label,
+            };
+            return real::measure(cell, &scenario, &schedule.all(), metrics);
         }
         let trace: Option<Box<dyn TraceSource>> = Some(Box::new(schedule));
         let options = Options {
@@ -273,8 +286,9 @@ fn mean(runs: Vec<Vec<f64>>) -> Vec<f64> {
     (0..runs[0].len()).map(mean).collect()
 }
 
-/// The recorded runs of each cell and load, those of the quick test or all, with what is found now.
-fn recorded(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>)> {
+/// Runs the selected cells of a CSV file. Returns, for each cell and load, its name, its recorded
+/// rows and the means that were measured now.
+fn replay_cells(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>)> {
     let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
     let quick = CELLS["quick"].as_array().expect("a list");
     let mut cells = BTreeMap::<_, Vec<Row>>::new();
@@ -282,43 +296,43 @@ fn recorded(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>)> {
         let row: Row = row.expect("a row");
         let cell = (row["cell"].clone(), row["load"].clone());
         let name = format!("{} {}", cell.0, cell.1);
-        let is_meant = match *REAL {
-            Some(_) => real::is_meant(&name, &CELLS["cells"][&cell.0]),
+        let is_selected = match *REAL {
+            Some(_) => real::is_selected(&name, &CELLS["cells"][&cell.0]),
             None => is_campaign || quick.contains(&name.into()),
         };
-        if is_meant {
+        if is_selected {
             cells.entry(cell).or_default().push(row);
         }
     }
-    let with = |((cell, load), rows): ((String, String), _)| {
+    let replay = |((cell, load), rows): ((String, String), _)| {
         (
             format!("{cell} at {load}"),
             rows,
-            found(&cell, load.parse().expect("a load"), metrics),
+            measure_cell(&cell, load.parse().expect("a load"), metrics),
         )
     };
     cells.into_par_iter().map(with).collect()
 }
 
 #[test]
-fn latencies_are_those_of_real_proxies() {
-    let mut wrong = Vec::new();
+fn latencies_match_real_proxies() {
+    let mut mismatches = Vec::new();
     let text = include_str!("../../data/calibration/steady.csv");
-    for (cell, rows, found) in recorded(text, &LATENCIES.map(|of| of.0)) {
+    for (cell, rows, measured) in replay_cells(text, &LATENCIES.map(|(name, _)| name)) {
         let number = |name: &str| rows[0][name].parse::<f64>().expect(name);
-        for ((name, times), found) in LATENCIES.into_iter().zip(found) {
+        for ((name, factor), measured) in LATENCIES.into_iter().zip(measured) {
             let real = number(name);
-            if (found / real - 1.0).abs() * 100.0 > number("tolerance_percent") * times {
-                wrong.push(format!("{cell}: {name} is {found:.2}, really {real}"));
+            if (measured / real - 1.0).abs() * 100.0 > number("tolerance_percent") * factor {
+                mismatches.push(format!("{cell}: {name} is {measured:.2}, really {real}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }
 
-/// The mean lies between the lowest and the highest of the real runs, or beside them by 1 % and one request.
+/// The simulated mean must lie within the range of the real runs, widened by 1% and one request.
 #[test]
-fn failures_are_those_of_real_proxies() {
+fn failure_counts_match_real_proxies() {
     let metrics = [
         "lost",
         "refused",
@@ -329,32 +343,36 @@ fn failures_are_those_of_real_proxies() {
         "recovery_ms_max",
         "latency_ms_mean",
     ];
-    let mut wrong = Vec::new();
-    for (cell, rows, found) in recorded(
+    let mut mismatches = Vec::new();
+    for (cell, rows, measured) in replay_cells(
         include_str!("../../data/calibration/failures.csv"),
         &metrics,
     ) {
-        let found = metrics.into_iter().zip(found);
-        // Not every real program tells all figures; lbsim must.
-        let is_told = |found: f64| REAL.is_none() || !found.is_nan();
-        for (name, found) in found.filter(|(name, found)| rows[0][*name] != "?" && is_told(*found))
+        let measured = metrics.into_iter().zip(measured);
+        // Some real proxies do not report every metric, but lbsim must.
+        let is_reported = |measured: f64| REAL.is_none() || !measured.is_nan();
+        for (name, measured) in
+            measured.filter(|(name, measured)| rows[0][*name] != "?" && is_reported(*measured))
         {
             let real = rows.iter().map(|row| row[name].parse().unwrap_or(0.0));
             let (low, high) = (
                 real.clone().fold(f64::MAX, f64::min),
                 real.fold(0.0, f64::max),
             );
-            if !(low * 0.99 - 1.0..=high * 1.01 + 1.0).contains(&found) {
-                wrong.push(format!("{cell}: {name} is {found}, really {low} to {high}"));
+            if !(low * 0.99 - 1.0..=high * 1.01 + 1.0).contains(&measured) {
+                mismatches.push(format!(
+                    "{cell}: {name} is {measured}, really {low} to {high}"
+                ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }
 
-/// Each was measured once, with the requests of seed 1. What `otherwise` says is not yet as in reality.
+/// Each case was recorded once, with the requests of seed 1. Rows with a note in the `otherwise`
+/// column are known deviations and are skipped.
 #[test]
-fn accidents_are_those_of_real_proxies() {
+fn failure_tests_match_real_proxies() {
     let file: toml::Table = include_str!("../../data/calibration/accidents.toml")
         .parse()
         .expect("TOML");
@@ -363,12 +381,12 @@ fn accidents_are_those_of_real_proxies() {
         .into_deserialize()
         .map(|row| row.expect("a row"));
     let mut rows: Vec<(String, String, f64, String, String)> = rows.collect();
-    rows.retain(|(cell, accident, _, otherwise, _)| {
-        let name = format!("{cell} {accident}");
-        otherwise.is_empty() && (REAL.is_none() || real::is_meant(&name, &file["cells"][cell]))
+    rows.retain(|(cell, test, _, deviation, _)| {
+        let name = format!("{cell} {test}");
+        deviation.is_empty() && (REAL.is_none() || real::is_selected(&name, &file["cells"][cell]))
     });
-    let wrong = rows.par_iter().filter_map(|(cell, accident, real, ..)| {
-        let settings = [&file["accidents"][accident], &file["cells"][cell]["lbsim"]];
+    let mismatches = rows.par_iter().filter_map(|(cell, test, real, ..)| {
+        let settings = [&file["accidents"][test], &file["cells"][cell]["lbsim"]];
         let scenario = scenario(&file, &settings);
         let failed_percent = [2, 3].into_par_iter().map(|seed: u32| {
             let scenario = Scenario {
@@ -377,13 +395,13 @@ fn accidents_are_those_of_real_proxies() {
             };
             let schedule = Schedule::new(1, 240.0, 200.0, scenario.duration_ns);
             if REAL.is_some() {
-                let (own, label) = ((&file, &file["cells"][cell]), format!("{cell},{accident}"));
-                return real::measure(
-                    own,
-                    &scenario,
-                    &schedule.all(),
-                    (&label, &["failed_percent"]),
-                )[0];
+                let label = format!("{cell},{accident}");
+                let cell = real::Cell {
+                    file: &file,
+                    settings: &file["cells"][cell],
+                    label: &label,
+                };
+                return real::measure(cell, &scenario, &schedule.all(), &["failed_percent"])[0];
             }
             let options = Options {
                 trace: Some(Box::new(schedule)),
@@ -393,22 +411,22 @@ fn accidents_are_those_of_real_proxies() {
                 simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
             100.0 * result.measured.failed_share()
         });
-        let found = failed_percent.sum::<f64>() / 2.0;
-        let is_right = (found - real).abs() <= 0.3 + 0.15 * real;
-        (!is_right).then(|| format!("{cell}, {accident}: {found:.2} % fail, really {real} %"))
+        let measured = failed_percent.sum::<f64>() / 2.0;
+        let is_close = (measured - real).abs() <= 0.3 + 0.15 * real;
+        (!is_close).then(|| format!("{cell}, {test}: {measured:.2} % fail, really {real} %"))
     });
-    let wrong: Vec<String> = wrong.collect();
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    let mismatches: Vec<String> = mismatches.collect();
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }
 
-/// Those of ten servers at load 0.5, with seed 1.
+/// The expected values are from the recorded run of ten servers at 50% load with seed 1.
 #[test]
-fn requests_are_those_of_the_real_runs() {
+fn generated_requests_match_the_recorded_runs() {
     let requests = Schedule::new(1, 250.0, 40.0, 30 * SECOND).all().into_iter();
-    let requests = requests.map(|of| {
+    let requests = requests.map(|request| {
         (
-            of.at_ns / MICROSECOND,
-            of.service_ns.map(|ns| ns / MICROSECOND),
+            request.at_ns / MICROSECOND,
+            request.service_ns.map(|ns| ns / MICROSECOND),
         )
     });
     let requests: Vec<_> = requests.collect();
@@ -419,16 +437,16 @@ fn requests_are_those_of_the_real_runs() {
     );
 }
 
-/// A real HAProxy before a real NGINX: the mean of some runs lies between the lowest and the highest real one, or beside them by what
-/// two requests are.
+/// The recordings are of HAProxy in front of NGINX. The mean of several runs must lie within the
+/// range of the real runs, widened by the equivalent of two requests.
 #[test]
-fn chains_are_those_of_real_proxies() {
+fn proxy_chains_match_real_proxies() {
     let file: toml::Table = include_str!("../../data/calibration/chains.toml")
         .parse()
         .expect("TOML");
     let metrics = ["failed_percent", "requests"];
     let mut cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
-    cells.retain(|(name, cell)| REAL.is_none() || real::is_meant(name, cell));
+    cells.retain(|(name, cell)| REAL.is_none() || real::is_selected(name, cell));
     let means = cells.par_iter().map(|(name, cell)| {
         let scenario = scenario(&file, &[&cell["lbsim"]]);
         let run = |run: u32| {
@@ -437,7 +455,12 @@ fn chains_are_those_of_real_proxies() {
                     seed: run.into(),
                     ..scenario.clone()
                 };
-                return real::measure((&file, cell), &scenario, &[], (name, &metrics));
+                let cell = real::Cell {
+                    file: &file,
+                    settings: cell,
+                    label: name,
+                };
+                return real::measure(cell, &scenario, &[], &metrics);
             }
             let run = simulate(&scenario, 0, run, Options::default(), &|_| {}).expect("no trace");
             let [ok, picks] = [run.measured.of(Outcome::Ok), run.behind[0].picks]
@@ -457,9 +480,9 @@ fn chains_are_those_of_real_proxies() {
     } else {
         [0.16, 0.02]
     };
-    let mut wrong = Vec::new();
-    for ((name, cell), found) in cells.iter().zip(means.collect::<Vec<_>>()) {
-        for ((metric, found), slack) in metrics.into_iter().zip(found).zip(slacks) {
+    let mut mismatches = Vec::new();
+    for ((name, cell), measured) in cells.iter().zip(means.collect::<Vec<_>>()) {
+        for ((metric, measured), slack) in metrics.into_iter().zip(measured).zip(slacks) {
             let bound = |end: usize| {
                 let bound = &cell[metric][end];
                 bound
@@ -467,33 +490,34 @@ fn chains_are_those_of_real_proxies() {
                     .or(bound.as_integer().map(|whole| whole as f64))
                     .expect("a number")
             };
-            if !(bound(0) - slack..=bound(1) + slack).contains(&found) {
-                wrong.push(format!(
-                    "{name}: {metric} is {found:.3}, really {} to {}",
+            if !(bound(0) - slack..=bound(1) + slack).contains(&measured) {
+                mismatches.push(format!(
+                    "{name}: {metric} is {measured:.3}, really {} to {}",
                     bound(0),
                     bound(1)
                 ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }
 
-/// Two real runs of a cell differ by about as much. Of requests that hang, a few more or less: it depends on when the next check comes.
+/// The tolerances are about the difference between two real runs of a cell. The number of requests
+/// that hang varies with the timing of the next health check.
 #[test]
-fn prompts_go_where_real_routers_send_them() {
+fn prompt_routing_matches_real_routers() {
     let file: toml::Table = include_str!("../../data/calibration/prompts.toml")
         .parse()
         .expect("TOML");
     let cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
-    let wrong = cells.par_iter().flat_map_iter(|(name, cell)| {
+    let mismatches = cells.par_iter().flat_map_iter(|(name, cell)| {
         let mut scenario = scenario(&file, &[&cell["lbsim"]]);
         let prompts = cell["prompts"].as_array().expect("a list");
         let [kind, seed, length_s] = &prompts[..] else {
             panic!("{name}: three values")
         };
         let number = |value: &toml::Value| value.as_integer().expect("a whole number") as u32;
-        let prompts = Recorded::new(
+        let prompts = PromptTrace::new(
             kind.as_str().expect("a kind"),
             number(seed),
             number(length_s).into(),
@@ -504,7 +528,7 @@ fn prompts_go_where_real_routers_send_them() {
             ..Options::default()
         };
         let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
-        let wrong = |(metric_name, real): (&String, &toml::Value)| {
+        let mismatches = |(metric_name, real): (&String, &toml::Value)| {
             let real = real.as_float().unwrap_or_else(|| number(real).into());
             let slack = match metric_name.as_str() {
                 "hit_share" => 0.02,
@@ -512,18 +536,18 @@ fn prompts_go_where_real_routers_send_them() {
                 "latency_ms_mean" => 0.05 * real,
                 _ => 10.0 + 0.1 * real,
             };
-            let found = (metric(metric_name).expect("a metric").get)(&scenario, &result);
-            let found = found.unwrap_or(f64::NAN);
-            let is_right = (found - real).abs() <= slack;
-            (!is_right).then(|| format!("{name}: {metric_name} is {found:.3}, really {real}"))
+            let measured = (metric(metric_name).expect("a metric").get)(&scenario, &result);
+            let measured = measured.unwrap_or(f64::NAN);
+            let is_close = (measured - real).abs() <= slack;
+            (!is_close).then(|| format!("{name}: {metric_name} is {measured:.3}, really {real}"))
         };
         cell["real"]
             .as_table()
             .expect("metrics")
             .iter()
-            .filter_map(wrong)
+            .filter_map(mismatches)
             .collect::<Vec<_>>()
     });
-    let wrong: Vec<String> = wrong.collect();
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    let mismatches: Vec<String> = mismatches.collect();
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
 }

@@ -1,6 +1,8 @@
-//! Goal: `bench-harness instructions` fails on a rise, and only then.
-//! Method: the real binary with a `valgrind` of our own that counts exactly 500 instructions per
-//! request; so the test takes no time and does not depend on the compiler.
+//! Tests that `bench-harness instructions` fails if, and only if, the instruction count has risen.
+//!
+//! The test runs the real binary with a fake `valgrind` that reports exactly 500 instructions per
+//! request. It is therefore fast and does not depend on the compiler.
+
 #![cfg(unix)]
 
 use std::fs::{self, Permissions};
@@ -18,9 +20,9 @@ echo "1,1,random,1,false,$requests,1,1,,"
 "#;
 
 #[test]
-fn a_rise_of_instructions_fails() {
-    let folder = tempfile::tempdir().unwrap();
-    let record = folder.path().join("record.csv");
+fn an_increase_in_instructions_fails_the_check() {
+    let directory = tempfile::tempdir().unwrap();
+    let record = directory.path().join("record.csv");
     let check = |text: &str, argument: &str| {
         fs::write(&record, text).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_bench-harness"));
@@ -28,7 +30,7 @@ fn a_rise_of_instructions_fails() {
             .args(["instructions", "--against"])
             .arg(&record)
             .args(argument.split_whitespace());
-        let output = command.env("PATH", folder.path()).output().unwrap();
+        let output = command.env("PATH", directory.path()).output().unwrap();
         (
             output.status.code(),
             String::from_utf8(output.stdout).unwrap(),
@@ -42,7 +44,7 @@ fn a_rise_of_instructions_fails() {
     );
     assert_eq!(check(&committed, "").0, Some(77), "valgrind is missing");
 
-    let valgrind = folder.path().join("valgrind");
+    let valgrind = directory.path().join("valgrind");
     fs::write(&valgrind, VALGRIND).unwrap();
     fs::set_permissions(&valgrind, Permissions::from_mode(0o755)).unwrap();
     assert_eq!(check(&committed, "--record").0, Some(0));
@@ -52,17 +54,17 @@ fn a_rise_of_instructions_fails() {
         committed.lines().count() - 1,
         "{recorded}"
     );
-    for (before, code, words) in [
+    for (before, code, expected_text) in [
         ("500.0", 0, "+0.00 %"),
         ("480.0", 0, "+4.17 %"),
         ("470.0", 1, "+6.38 % (at most +5 %): TOO MANY"),
         ("NaN", 1, "TOO MANY"),
         ("550.0", 0, "record it again"),
     ] {
-        let (found, text) = check(&recorded.replacen("500.0", before, 1), "");
+        let (actual_code, text) = check(&recorded.replacen("500.0", before, 1), "");
         assert!(
-            found == Some(code) && text.contains(words),
-            "{before}: {found:?}\n{text}"
+            actual_code == Some(code) && text.contains(expected_text),
+            "{before}: {actual_code:?}\n{text}"
         );
     }
     let other = recorded

@@ -1,4 +1,4 @@
-//! All tests of the crate in one binary: one link instead of many.
+//! The integration tests of this crate. They share one binary to save link time.
 
 mod calibration;
 mod instructions;

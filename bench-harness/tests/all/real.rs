@@ -1,4 +1,5 @@
-//! Cells of `data/calibration` on a real proxy, before the bench of `lbsim prove`: `cargo xtask calibrate haproxy`.
+//! Runs the cells of `data/calibration` on a real proxy, with the emulated clients and servers of
+//! `lbsim prove`. `cargo xtask calibrate haproxy` selects this mode.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -14,7 +15,7 @@ use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::Outcome;
 use toml::{Table, Value};
 
-/// The proxy that takes the place of lbsim.
+/// The name of the real proxy that runs in place of lbsim, if any.
 pub static REAL: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("LBSIM_REAL").ok());
 
 static PROGRAMS: LazyLock<Table> = LazyLock::new(|| {
@@ -23,27 +24,46 @@ static PROGRAMS: LazyLock<Table> = LazyLock::new(|| {
         .expect("TOML")
 });
 
-/// Where the second proxy of a chain listens.
-const BEHIND: &str = "127.77.254.1";
+/// The address on which the second proxy of a chain listens.
+const SECOND_PROXY_HOST: &str = "127.77.254.1";
 
-/// Whether that proxy is in a cell, whose name has one of the words of `LBSIM_CASE` between commas.
-pub fn is_meant(name: &str, cell: &Value) -> bool {
+/// One cell of a calibration file.
+#[derive(Clone, Copy)]
+pub struct Cell<'a> {
+    /// The whole calibration file.
+    pub file: &'a Table,
+    /// The cell's entry in the file.
+    pub settings: &'a Value,
+    /// The first columns of the CSV row that is printed for the cell.
+    pub label: &'a str,
+}
+
+/// Returns whether a cell uses the real proxy, and its name contains one of the comma-separated
+/// words in `LBSIM_CASE`.
+pub fn is_selected(name: &str, cell: &Value) -> bool {
     let words = std::env::var("LBSIM_CASE").unwrap_or_default();
     let mut proxies = [Some(cell), cell.get("front")].into_iter().flatten();
-    proxies.any(|own| own["proxy"].as_str() == REAL.as_deref())
+    proxies.any(|proxy| proxy["proxy"].as_str() == REAL.as_deref())
         && words.split(',').any(|word| name.contains(word))
 }
 
-/// Metrics of a run of a cell of a file. It prints them as a row behind `label`. NaN: not measured.
+/// Runs a cell once on the real proxy, prints the metrics as a CSV row, and returns them. A metric
+/// that cannot be measured is NaN.
 pub fn measure(
-    (file, cell): (&Table, &Value),
+    cell: Cell<'_>,
     scenario: &Scenario,
     trace: &[TraceRecord],
-    (label, metrics): (&str, &[&str]),
+    metrics: &[&str],
 ) -> Vec<f64> {
-    let own = &PROGRAMS[text(cell, "proxy")];
-    let is_untrue = |name: &&str| name.starts_with("latency") && own.get("adds_latency").is_some();
-    if metrics.iter().all(is_untrue) {
+    let Cell {
+        file,
+        settings: cell,
+        label,
+    } = cell;
+    let proxy = &PROGRAMS[text(cell, "proxy")];
+    let is_distorted =
+        |name: &&str| name.starts_with("latency") && proxy.get("adds_latency").is_some();
+    if metrics.iter().all(is_distorted) {
         println!("{label}: latencies cannot be measured");
         return vec![f64::NAN; metrics.len()];
     }
@@ -51,7 +71,7 @@ pub fn measure(
     if let Some(behind) = scenario.behind.pop() {
         (scenario.servers, scenario.faults) = (behind.scenario.servers, behind.scenario.faults);
     }
-    // lbsim has a load balancer for each thread.
+    // The scenario models each thread of the proxy as a load balancer, but only one process runs.
     if cell.get("threads").is_some() || cell.get("front").is_some() {
         scenario.nodes.count = 1;
     }
@@ -59,19 +79,25 @@ pub fn measure(
     let weights = scenario
         .servers
         .iter()
-        .flat_map(|own| (0..own.count).map(|_| own.weight));
+        .flat_map(|group| (0..group.count).map(|_| group.weight));
     let servers = weights
         .enumerate()
         .map(|(i, weight)| (format!("<{i}>"), "<theirs>", weight));
-    let mut all = vec![program(file, cell, &servers.collect::<Vec<_>>())];
+    let mut proxies = vec![program(file, cell, &servers.collect::<Vec<_>>())];
     if let Some(front) = cell.get("front") {
-        all[0].1 = all[0].1.replace("<host>", BEHIND);
-        all.push(program(file, front, &[(BEHIND.to_owned(), "<port>", 1.0)]));
+        proxies[0].1 = proxies[0].1.replace("<host>", SECOND_PROXY_HOST);
+        proxies.push(program(
+            file,
+            front,
+            &[(SECOND_PROXY_HOST.to_owned(), "<port>", 1.0)],
+        ));
     }
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/calibration");
-    let path = own.get("path").map(|_| folder.join(text(own, "path")));
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/calibration");
+    let path = proxy
+        .get("path")
+        .map(|_| directory.join(text(proxy, "path")));
     let (path, fleet) = (path.as_deref(), &Fleet::default());
-    let programs = all.iter().map(|(system, text)| Program {
+    let programs = proxies.iter().map(|(system, text)| Program {
         system,
         path,
         file: File { text, fleet },
@@ -83,20 +109,20 @@ pub fn measure(
         told: &|_| {},
     };
     let run = lbsim_prove::run(&proof).expect(label).runs.remove(0);
-    let found: Vec<f64> = metrics
+    let values: Vec<f64> = metrics
         .iter()
         .map(|name| {
-            if is_untrue(name) {
+            if is_distorted(name) {
                 f64::NAN
             } else {
-                metric(name, &run, own, &setup)
+                metric(name, &run, proxy, &setup)
             }
         })
         .collect();
-    let row = found
+    let row = values
         .iter()
         .map(|value| ((value * 1e3).round() / 1e3).to_string());
-    let versions = all
+    let versions = proxies
         .iter()
         .map(|(system, _)| version(system, path).expect("a version"));
     let [row, versions] = [
@@ -107,38 +133,39 @@ pub fn measure(
         "{label},{row},{versions}  # requests came {:.1} ms late",
         run.late_ms()
     );
-    found
+    values
 }
 
 fn text<'t>(table: &'t Value, key: &str) -> &'t str {
     table.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The proxy of a cell and its configuration, before servers with these hosts, ports and weights.
+/// Returns the proxy of a cell and its configuration text. Each server is a host, a port and a
+/// weight.
 fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (System, String) {
     let name = text(cell, "proxy");
-    let own = &PROGRAMS[name];
+    let proxy = &PROGRAMS[name];
     let each = servers.iter().map(|(ip, port, weight)| {
-        let each = text(own, "each")
+        let each = text(proxy, "each")
             .replace("<ip>", ip)
             .replace("<number>", port);
         each.replace("<weight>", &weight.to_string())
     });
     let each = each.collect::<Vec<_>>().join("\n");
-    let usual = file.get("usual").and_then(|usual| usual.get(name));
-    let said = ["lines", "route", "server", "transport", "usual"].map(|key| {
-        let table = usual.filter(|_| cell.get(key).is_none()).unwrap_or(cell);
+    let defaults = file.get("usual").and_then(|defaults| defaults.get(name));
+    let snippets = ["lines", "route", "server", "transport", "usual"].map(|key| {
+        let table = defaults.filter(|_| cell.get(key).is_none()).unwrap_or(cell);
         (key, text(table, key))
     });
-    let mut configuration = text(own, "configuration").to_owned();
-    for (key, value) in [("servers", &*each)].into_iter().chain(said) {
-        let mark = format!("<{key}>");
+    let mut configuration = text(proxy, "configuration").to_owned();
+    for (key, value) in [("servers", &*each)].into_iter().chain(snippets) {
+        let placeholder = format!("<{key}>");
         let line = configuration
             .lines()
-            .find(|line| line.contains(&mark))
+            .find(|line| line.contains(&placeholder))
             .unwrap_or_default();
         let indent = format!("\n{}", &line[..line.len() - line.trim_start().len()]);
-        configuration = configuration.replace(&mark, &value.replace('\n', &indent));
+        configuration = configuration.replace(&placeholder, &value.replace('\n', &indent));
     }
     let grpc = System {
         name: "grpc",
@@ -152,15 +179,16 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
         copy,
         ..*system(name).unwrap_or(&grpc)
     };
-    if own.get("run").is_some() {
+    if proxy.get("run").is_some() {
         let threads = cell
             .get("threads")
             .map_or_else(|| "1".to_owned(), Value::to_string);
-        system.run = text(own, "run").replace("<threads>", &threads).leak();
+        system.run = text(proxy, "run").replace("<threads>", &threads).leak();
     }
     (system, configuration)
 }
 
+/// Fills the actual addresses into a configuration.
 #[expect(clippy::unnecessary_wraps, reason = "other copies can fail")]
 fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut text = file
@@ -177,7 +205,7 @@ fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     })
 }
 
-/// As lbsim has it, or as the files of cells do.
+/// Computes a metric of a real run, as lbsim or the calibration files define it.
 fn metric(name: &str, run: &Run, program: &Value, setup: &Setup) -> f64 {
     let ms = |ns: Nanos| ns as f64 / MILLISECOND as f64;
     let count = |outcome| run.counts.of(outcome) as f64;
@@ -197,17 +225,23 @@ fn metric(name: &str, run: &Run, program: &Value, setup: &Setup) -> f64 {
             .iter()
             .filter_map(|(_, line)| retries(line))
             .sum::<usize>() as f64,
-        "detection_ms_max" => ms(noticed_ns(run, program.get("out"), setup, |own| {
-            matches!(own, Change::Crash(_))
-        })),
-        "recovery_ms_max" => ms(noticed_ns(run, program.get("back"), setup, |own| {
-            own == Change::Recover
-        })),
+        "detection_ms_max" => ms(detection_time_ns(
+            run,
+            program.get("out"),
+            setup,
+            |change| matches!(change, Change::Crash(_)),
+        )),
+        "recovery_ms_max" => ms(detection_time_ns(
+            run,
+            program.get("back"),
+            setup,
+            |change| change == Change::Recover,
+        )),
         _ => panic!("{name} cannot be measured"),
     }
 }
 
-/// Of a request, by its line in the log of HAProxy, Envoy or NGINX.
+/// Returns the number of retries of a request from its log line in HAProxy, Envoy or NGINX.
 fn retries(line: &str) -> Option<usize> {
     match line.split_once(' ')? {
         ("retries", count) => count.parse().ok(),
@@ -217,12 +251,13 @@ fn retries(line: &str) -> Option<usize> {
     }
 }
 
-/// The longest time from such a change of a server to the first line about it with one of these words.
-fn noticed_ns(
+/// Returns the longest time that the proxy took to notice a selected change of a server. A change
+/// counts as noticed at the first log line about that server that contains one of `words`.
+fn detection_time_ns(
     run: &Run,
     words: Option<&Value>,
     setup: &Setup,
-    is_meant: fn(Change) -> bool,
+    is_selected: fn(Change) -> bool,
 ) -> Nanos {
     let words = words
         .and_then(Value::as_array)
@@ -233,7 +268,7 @@ fn noticed_ns(
         .log
         .iter()
         .filter(|(_, line)| words.clone().any(|word| line.contains(word)));
-    let told = lines.filter_map(|(at_ns, line)| {
+    let notices = lines.filter_map(|(at_ns, line)| {
         let (_, rest) = line.split_once("127.77.0.")?;
         let number: u32 = rest
             .split(|c: char| !c.is_ascii_digit())
@@ -242,14 +277,20 @@ fn noticed_ns(
             .ok()?;
         Some((number - 1, *at_ns))
     });
-    let told: Vec<(u32, Nanos)> = told.collect();
-    let changes = setup.plan.servers.iter().filter(|own| is_meant(own.change));
-    let changes = changes
-        .flat_map(|own| (own.first..own.end).map(|id| (id, own.quantum * setup.ticks.quantum_ns)));
+    let notices: Vec<(u32, Nanos)> = notices.collect();
+    let changes = setup
+        .plan
+        .servers
+        .iter()
+        .filter(|event| is_selected(event.change));
+    let changes = changes.flat_map(|event| {
+        (event.first..event.end).map(|id| (id, event.quantum * setup.ticks.quantum_ns))
+    });
     let after = |(id, at_ns)| {
-        told.iter()
-            .filter(|own| own.0 == id)
-            .find_map(|own| own.1.checked_sub(at_ns))
+        notices
+            .iter()
+            .filter(|(server, _)| *server == id)
+            .find_map(|(_, logged_ns)| logged_ns.checked_sub(at_ns))
     };
     changes.filter_map(after).max().unwrap_or(0)
 }

@@ -1,4 +1,5 @@
-//! `bench-harness scale` writes what the notebook reads, resumes, and reports what it leaves out.
+//! Tests that `bench-harness scale` writes what the notebook reads, resumes after an interruption,
+//! and reports the cells that it skips.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,7 +41,7 @@ fn read(file: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join(file)).unwrap()
 }
 
-/// The names and polars types in the notebook's `COLUMNS`. The notebook loads no other column.
+/// Returns the names and polars types in the notebook's `COLUMNS`. It loads no other column.
 fn notebook_columns() -> Vec<(String, String)> {
     let notebook = read("notebooks/scalability.py");
     let lines = notebook

@@ -1,7 +1,7 @@
-//! The comparison with known results finds small errors. That it agrees for correct simulations is what `lbsim validate`
-//! shows.
+//! Tests that the validation is sensitive enough to detect small errors.
 //!
-//! The errors are made in the scenario of a row, as if the simulator were wrong there; the known values stay.
+//! Each error is injected into the scenario of a case, as if the simulator had a bug, while the
+//! known values stay the same. `lbsim validate` shows the converse: that correct runs agree.
 
 use std::sync::atomic::AtomicBool;
 
@@ -25,7 +25,7 @@ static SETTINGS: RunSettings<'_> = RunSettings {
 };
 
 #[test]
-fn small_errors_are_found() {
+fn small_errors_are_detected() {
     let one_error_in_10_000 = "capacity_gate = false\n[[faults]]\nat = \"0s\"\nfail_fast = { servers = \"0..1\", share = 0.0001 }";
     let (interval, fresher) = ("interval = \"10000000ns\"", "interval = \"5000000ns\"");
     let errors = [
@@ -83,14 +83,14 @@ fn small_errors_are_found() {
         assert!(body.contains(from), "no `{from}` in {body}");
         *body = body.replace(from, to);
         let measured = SETTINGS.first_measurement(&case).expect("no stop");
-        let found = measured
+        let comparison = measured
             .iter()
-            .find(|comparison| comparison.metric == metric)
+            .find(|result| result.metric == metric)
             .expect(metric);
         assert_ne!(
-            found.verdict,
+            comparison.verdict,
             Verdict::Pass,
-            "{name} with `{to}`: {found:?}"
+            "{name} with `{to}`: {comparison:?}"
         );
     }
 }

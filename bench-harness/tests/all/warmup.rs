@@ -1,5 +1,7 @@
-//! Goal: the warm-up that `warmup = "auto"` finds reduces the bias of the empty start. Method: short runs of M/M/1,
-//! whose mean latency is known, with and without a warm-up, on the same seeds.
+//! Tests that `warmup = "auto"` reduces the bias that comes from starting with empty queues.
+//!
+//! It compares short runs of M/M/1 queues, whose mean latency is known, with and without a warmup
+//! on the same seeds.
 
 use bench_harness::execute::Executor;
 use bench_harness::fleet;
@@ -15,7 +17,8 @@ const SERVERS: u32 = 100;
 const LOAD: f64 = 0.8;
 const SERVICE_NS: f64 = 1e7;
 
-/// 100 servers with one slot each, chosen at random: a hundred M/M/1 at once, over 7 relaxation times.
+/// Returns 100 independent M/M/1 queues: servers with a concurrency of 1, selected at random. The
+/// run lasts 7 relaxation times.
 fn queue(seed: u64, warmup_auto: bool) -> Scenario {
     let mut scenario = fleet::scenario(SERVERS, 1, "random", 1_500);
     (scenario.seed, scenario.warmup_ns, scenario.warmup_auto) = (seed, 0, warmup_auto);
@@ -29,8 +32,8 @@ fn queue(seed: u64, warmup_auto: bool) -> Scenario {
     scenario
 }
 
-/// Relative error of the mean time at the servers.
-fn error(scenario: &Scenario) -> f64 {
+/// Returns the relative error of the mean time that a request spends at its server.
+fn relative_error(scenario: &Scenario) -> f64 {
     let results = simulate(scenario.clone(), &Executor::new(Some(1)));
     let results = results.expect("no trace").expect("not stopped");
     let result = results.points[0].details().next().expect("a run");
@@ -43,26 +46,29 @@ fn error(scenario: &Scenario) -> f64 {
 fn a_warm_up_reduces_the_bias_of_the_empty_start() {
     let errors = |auto: bool| {
         (0..SEEDS)
-            .map(|seed| error(&queue(seed, auto)))
+            .map(|seed| relative_error(&queue(seed, auto)))
             .collect::<Vec<f64>>()
     };
     let (without, with) = (errors(false), errors(true));
-    let [none, found] = [&without, &with].map(|errors| mean_interval(errors, 0.99).expect("some"));
-    // The same seeds, so the difference is known better than either.
+    let [bias_without, bias_with] =
+        [&without, &with].map(|errors| mean_interval(errors, 0.99).expect("some"));
+    // The runs share their seeds, so the paired difference is more precise than either mean.
     let gain = paired_difference(&with, &without, 0.99)
         .expect("pairs")
         .interval;
-    println!("bias without a warm-up {none:?}, with the one found {found:?}, difference {gain:?}");
+    println!(
+        "bias without a warm-up {bias_without:?}, with the one found {bias_with:?}, difference {gain:?}"
+    );
     assert!(
-        none.high().expect("known") < 0.0,
-        "the control is not biased: {none:?}"
+        bias_without.high().expect("known") < 0.0,
+        "the control is not biased: {bias_without:?}"
     );
     assert!(
         gain.low().expect("known") > 0.0,
-        "{found:?} is no better than {none:?}"
+        "{bias_with:?} is no better than {bias_without:?}"
     );
     assert!(
-        found.mean.abs() < 0.6 * none.mean.abs(),
-        "{found:?} against {none:?}"
+        bias_with.mean.abs() < 0.6 * bias_without.mean.abs(),
+        "{bias_with:?} against {bias_without:?}"
     );
 }

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bench_harness::error::Checked;
 use bench_harness::files::{self, cannot_read};
 use bench_harness::memory::Memory;
-use bench_harness::sweep::plan::Checked;
 use lbsim_import::trace::Traces;
 use sim_core::config::{Arrivals, Check, ConfigError, Scenario, Source, TokenCounts};
 use sim_core::document::nearest;

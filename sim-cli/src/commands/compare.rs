@@ -32,28 +32,29 @@ use crate::terminal::print;
 
 #[derive(clap::Args)]
 pub struct CompareArgs {
-    /// Result folders of one `lbsim run` or `lbsim sweep`, or a scenario or sweep: a file, or one of `lbsim list samples`
+    /// Result directories of one `lbsim run` or `lbsim sweep`, or a scenario or sweep to simulate:
+    /// a file, or one of `lbsim list samples`
     #[arg(value_name = "DIR|FILE", required = true,
           value_parser = PathBufValueParser::new().try_map(find))]
     sources: Vec<PathBuf>,
-    /// Metric to compare, one of `lbsim list metrics`; may be repeated [default: the first that the sweep names,
-    /// or latency_ms_p99; of language models first_token_ms_p99]
+    /// Metric to compare, from `lbsim list metrics`; may be repeated [default: the first one in the
+    /// sweep file, else latency_ms_p99, or first_token_ms_p99 for LLM servers]
     #[arg(long, value_name = "NAME")]
     metric: Vec<String>,
-    /// Key whose values are the alternatives; of a scenario with the values to simulate: servers.0.count=20,30,40 [default:
-    /// the policy, or the first axis if there is one policy]
+    /// Key whose values are compared. For a scenario, also list the values to simulate:
+    /// servers.0.count=20,30,40 [default: the policy, or the first axis if there is one policy]
     #[arg(long, value_name = "KEY")]
     by: Option<String>,
-    /// Compare today's load of a scenario with so many times as much, whatever it is made of: 1.5x,2x
-    #[arg(long, value_name = "TIMES", value_delimiter = ',', value_parser = parse_times, conflicts_with = "by")]
+    /// Compare the current traffic of a scenario with these multiples of it: 1.5x,2x
+    #[arg(long, value_name = "TIMES", value_delimiter = ',', value_parser = parse_multiplier, conflicts_with = "by")]
     traffic: Vec<f64>,
-    /// Replace a value of the scenario or sweep file
+    /// Override a key of the scenario or sweep file
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = scenario::parse_override)]
     set: Vec<(String, String)>,
-    /// Number of threads to simulate a file; it does not change the results [default: all cores]
+    /// Number of threads for simulating a file; it does not change the results [default: all cores]
     #[arg(long, value_name = "T")]
     threads: Option<usize>,
-    /// File for a report: the results as a page that a browser shows without lbsim
+    /// Write the results as a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     /// Print one JSON object and nothing else
@@ -61,34 +62,37 @@ pub struct CompareArgs {
     json: bool,
 }
 
-/// Here a folder of results goes before a sample.
-fn find(named: PathBuf) -> Result<PathBuf, String> {
-    if named.is_dir() {
-        Ok(named)
+/// Resolves a source argument. A results directory takes precedence over a sample of the same name.
+fn find(path: PathBuf) -> Result<PathBuf, String> {
+    if path.is_dir() {
+        Ok(path)
     } else {
-        scenario::find(named, &[SCENARIOS, SWEEPS])
+        scenario::find(path, &[SCENARIOS, SWEEPS])
     }
 }
 
-fn parse_times(text: &str) -> Result<f64, String> {
-    let times = text.trim().trim_end_matches('x').parse().ok();
-    let times = times.filter(|times| (1e-3..=1e3).contains(times));
-    times.ok_or_else(|| "write how many times as much: 1.5x,2x".to_owned())
+/// Parses a traffic multiplier such as `1.5x`.
+fn parse_multiplier(text: &str) -> Result<f64, String> {
+    let factor = text.trim().trim_end_matches('x').parse().ok();
+    let factor = factor.filter(|factor| (1e-3..=1e3).contains(factor));
+    factor.ok_or_else(|| "write how many times as much: 1.5x,2x".to_owned())
 }
 
-/// Nobody can tell how few servers are enough, or how much load is too much, without knowing how busy they are.
-fn check_known(by: &str, scenario: &Scenario) -> Result<(), CliError> {
-    let guesses = scenario.guesses_of_load();
-    if guesses.is_empty() || CapacityAxis::from_key(by).is_none() {
+/// Rejects a comparison of server counts or traffic levels if the utilization of the servers is
+/// only an assumption. The outcome would depend entirely on that assumption.
+fn check_utilization_is_known(by: &str, scenario: &Scenario) -> Result<(), CliError> {
+    let assumptions = scenario.guesses_of_load();
+    if assumptions.is_empty() || CapacityAxis::from_key(by).is_none() {
         return Ok(());
     }
-    let asked = guesses
+    let hints = assumptions
         .iter()
-        .map(|guess| format!("\n  {guess}: {}", guess.ask));
-    let asked = asked.collect::<String>();
-    Err(format!("it is a guess how busy the servers are{asked}").into())
+        .map(|assumption| format!("\n  {assumption}: {}", assumption.ask));
+    let hints = hints.collect::<String>();
+    Err(format!("it is a guess how busy the servers are{hints}").into())
 }
 
+/// Resolves the metrics that `--metric` names.
 fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<RankingMetric>, String> {
     args.metric
         .iter()
@@ -96,32 +100,33 @@ fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<RankingMetric>,
         .collect()
 }
 
+/// Runs `lbsim compare`.
 pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     args.html.as_deref().map_or(Ok(()), html::check)?;
-    let folders: Vec<&Path> = args.sources.iter().map(PathBuf::as_path).collect();
-    let (results, planned) = match &folders[..] {
-        folders if folders.iter().all(|folder| folder.is_dir()) => {
+    let directories: Vec<&Path> = args.sources.iter().map(PathBuf::as_path).collect();
+    let (results, planned) = match &directories[..] {
+        directories if directories.iter().all(|path| path.is_dir()) => {
             if !(args.set.is_empty() && args.traffic.is_empty()) {
                 let problem = "--set and --traffic are for a file: these results are there already";
                 return Err(problem.to_owned().into());
             }
             (
-                folder::read(folders, custom_policies()).map_err(failed)?,
+                folder::read(directories, custom_policies()).map_err(failed)?,
                 None,
             )
         }
-        [file] => simulated(args, file).map(|(results, planned)| (results, Some(planned)))?,
+        [file] => simulate_file(args, file).map(|(results, planned)| (results, Some(planned)))?,
         _ => {
             return Err("name one file, or folders with the runs of one sweep"
                 .to_owned()
                 .into());
         }
     };
-    let named = judges(args, &results.points[0].scenario)?;
-    let judges = if named.is_empty() {
+    let requested = judges(args, &results.points[0].scenario)?;
+    let judges = if requested.is_empty() {
         vec![RankingMetric::for_results(&results, &results.metrics)]
     } else {
-        named
+        requested
     };
     let by = args
         .by
@@ -130,7 +135,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         .map(with_policy);
     let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC_KEY.to_owned()));
     let by = comparison_key(&results, by.as_deref())?;
-    check_known(by, &results.points[0].scenario)?;
+    check_utilization_is_known(by, &results.points[0].scenario)?;
     let compared = judges.iter().map(|judge| compared(&results, by, *judge));
     let comparisons = compared.collect::<Result<Vec<_>, _>>()?;
     let mut sizing_notes = Vec::new();
@@ -154,8 +159,8 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
             }
         }
     }
-    let is_calm = results.points.iter().all(|point| point.scenario.is_calm());
-    let calm = if is_calm { summary::CALM } else { "" };
+    let has_no_faults = results.points.iter().all(|point| point.scenario.is_calm());
+    let calm = if has_no_faults { summary::CALM } else { "" };
     if let Some(html) = &args.html {
         let notes = results
             .scenario()
@@ -178,8 +183,8 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     print(&(text + legend))
 }
 
-/// Simulates a scenario or a sweep file.
-fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given)), CliError> {
+/// Simulates a scenario or sweep file. Also returns its plan and its input, for follow-up runs.
+fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given)), CliError> {
     let CompareArgs {
         by,
         traffic,
@@ -201,7 +206,9 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
             return Err(problem.into());
         }
         (Some((key, values)), _) => {
-            // After the values of `policy.nginx.max_fails`, `policy=nginx` would undo them.
+            // Overrides normally apply after the axis. An override of an enclosing table, such as
+            // `policy=nginx` for the axis `policy.nginx.max_fails`, would undo the axis, so it goes
+            // first.
             let start = |set: &str| with_policy(set) + ".";
             let (before, after): (Vec<_>, Vec<_>) = set
                 .iter()
@@ -209,12 +216,12 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
                 .partition(|(set, _)| with_policy(key).starts_with(&start(set)));
             planned_sweep(
                 Path::new("--by"),
-                &sweep_over(file, &before, key, values),
+                &sweep_file_for(file, &before, key, values),
                 &after,
             )?
         }
         _ if is_sweep => planned_sweep(file, &given.text, set)?,
-        _ if !traffic.is_empty() => with_traffic(&given.plan(set)?, traffic)?,
+        _ if !traffic.is_empty() => plan_traffic_levels(&given.plan(set)?, traffic)?,
         _ => given.plan(set)?,
     };
     let key = by
@@ -224,7 +231,7 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
         } else {
             TRAFFIC_KEY
         });
-    check_known(key, &plan.subjects[0].scenario)?;
+    check_utilization_is_known(key, &plan.subjects[0].scenario)?;
     judges(args, &plan.subjects[0].scenario)?;
     let executor = Executor::new(*threads);
     let open = |config: &TraceConfig| given.traces.open(&plan.beside(&config.file), config);
@@ -235,8 +242,8 @@ fn simulated(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given))
     Ok((runs.results(&plan), (plan, given)))
 }
 
-/// The planned scenario, and the same with so many times its load.
-fn with_traffic(
+/// Plans the scenario at its current traffic and at each of the multiples in `traffic`.
+fn plan_traffic_levels(
     Plan {
         subjects,
         inputs,
@@ -245,16 +252,16 @@ fn with_traffic(
     }: &Plan,
     traffic: &[f64],
 ) -> Result<Plan, CliError> {
-    let scenario = |times: &f64| {
+    let scenario = |factor: &f64| {
         let mut scenario = Scenario::clone(&subjects[0].scenario);
-        scenario.scale_load(*times);
-        let wrong = scenario.validate().err();
-        let wrong = wrong.map(|errors| format!("--traffic {times}x: {}", errors[0]));
-        wrong.map_or(Ok((format!("{times}x"), scenario)), Err)
+        scenario.scale_load(*factor);
+        let problem = scenario.validate().err();
+        let problem = problem.map(|errors| format!("--traffic {factor}x: {}", errors[0]));
+        problem.map_or(Ok((format!("{factor}x"), scenario)), Err)
     };
     let others = traffic
         .iter()
-        .filter(|times| (**times - 1.0).abs() > f64::EPSILON);
+        .filter(|factor| (**factor - 1.0).abs() > f64::EPSILON);
     let scenarios = [1.0]
         .iter()
         .chain(others)
@@ -264,10 +271,10 @@ fn with_traffic(
     plan.map_err(|errors| errors[0].to_string().into())
 }
 
-/// A sweep of the scenario `base`, with these settings, over the values of one key. In its errors it is called `--by`.
-fn sweep_over(base: &Path, settings: &Overrides, key: &str, values: &str) -> String {
+/// Writes a sweep file that varies `key` of the scenario `base`, with `settings` applied first.
+fn sweep_file_for(base: &Path, settings: &Overrides, key: &str, values: &str) -> String {
     let is_toml = |text: &str| format!("[{text}]").parse::<toml::Value>().is_ok();
-    // Words and times need no quotes.
+    // On the command line, words and durations may be given without quotes.
     let word = |word: &str| toml::Value::from(word.trim()).to_string();
     let words = || values.split(',').map(word).collect::<Vec<_>>().join(", ");
     let values = if is_toml(values) {

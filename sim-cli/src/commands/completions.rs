@@ -1,4 +1,4 @@
-//! `lbsim completions`: what a shell needs to complete commands and options.
+//! `lbsim completions`: prints a shell completion script.
 
 use std::process::ExitCode;
 
@@ -9,10 +9,12 @@ use lbsim_render::error::CliError;
 
 #[derive(clap::Args)]
 pub struct CompletionsArgs {
+    /// The shell for which to print the script
     #[arg(value_name = "SHELL")]
     shell: Shell,
 }
 
+/// Runs `lbsim completions`.
 pub fn completions(args: &CompletionsArgs) -> Result<ExitCode, CliError> {
     let mut script = Vec::new();
     generate(args.shell, &mut super::command(), "lbsim", &mut script);

@@ -1,4 +1,4 @@
-//! `lbsim list`: what scenario and sweep files may contain.
+//! `lbsim list`: prints reference lists of samples, keys, policies, faults and metrics.
 
 use std::fmt::Write;
 use std::process::ExitCode;
@@ -15,21 +15,22 @@ use sim_core::report::{METRICS, Metric};
 
 use crate::terminal::print;
 
-/// Widest line, unless a name is longer [characters].
+/// The maximum line width in characters. Only a long name can exceed it.
 const WIDTH: usize = 100;
 
 #[derive(clap::Args)]
 pub struct ListArgs {
+    /// The list to print
     #[arg(value_name = "WHAT")]
     topic: Topic,
-    /// Only what contains this in its name, or else in its text
+    /// Show only entries with this word in their name or, if there are none, in their text
     #[arg(value_name = "WORD")]
     word: Option<String>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Topic {
-    /// Scenarios and sweeps inside the program, to run by name
+    /// Built-in scenarios and sweeps, which can be run by name
     Samples,
     /// Keys of a scenario file: default, range, meaning
     Keys,
@@ -37,9 +38,9 @@ enum Topic {
     SweepKeys,
     /// Policies and their parameters
     Policies,
-    /// Real systems: all that they do by default, each value with its source
+    /// Real proxies and clients: their default settings, each with its source
     Systems,
-    /// Policies of real systems: each value and its source
+    /// Policies of real systems: their settings, each with its source
     Presets,
     /// Kinds of faults and their parameters
     Faults,
@@ -47,22 +48,49 @@ enum Topic {
     Metrics,
 }
 
-/// What something is called, and its text.
-type Entry = (String, String);
+/// The content of one topic.
+struct Listing {
+    /// The text above the entries. It is omitted when the list is filtered.
+    intro: String,
+    entries: Vec<Entry>,
+}
 
+/// One item of a list.
+struct Entry {
+    /// The name that a search matches first, or `None` for a heading.
+    name: Option<String>,
+    /// The formatted text, including the name.
+    text: String,
+}
+
+impl Entry {
+    fn new(name: &str, text: String) -> Self {
+        Self {
+            name: Some(name.to_owned()),
+            text,
+        }
+    }
+
+    fn heading(text: String) -> Self {
+        Self { name: None, text }
+    }
+}
+
+/// Runs `lbsim list`.
 pub fn list(args: &ListArgs) -> Result<ExitCode, CliError> {
     let word = args.word.as_deref().unwrap_or_default();
-    let (start, found) = find(args.topic, word);
-    if !found.is_empty() {
+    let listing = listing(args.topic);
+    let matching = listing.search(word);
+    if !matching.is_empty() {
         return print(&if word.is_empty() {
-            start + &found
+            listing.intro + &matching
         } else {
-            found
+            matching
         });
     }
     let others = Topic::value_variants()
         .iter()
-        .filter(|topic| !find(**topic, word).1.is_empty());
+        .filter(|topic| !self::listing(**topic).search(word).is_empty());
     let others = others.filter_map(|topic| {
         Some(format!(
             "`lbsim list {} {word}`",
@@ -78,45 +106,53 @@ pub fn list(args: &ListArgs) -> Result<ExitCode, CliError> {
     Err(format!("this list has nothing about `{word}`{other}").into())
 }
 
-/// What a list begins with, and its entries with `word` in their names, or else in their texts.
-fn find(topic: Topic, word: &str) -> (String, String) {
-    let (start, entries) = entries(topic);
-    // The list has `servers.N.count` for `servers.0.count`.
-    let part = |part: &str| {
-        if part.parse::<u32>().is_ok() {
-            "n".to_owned()
-        } else {
-            part.to_lowercase()
-        }
-    };
-    let word = word.split('.').map(part);
-    let word = word.collect::<Vec<_>>().join(".");
-    let has_word = |text: &String| text.to_lowercase().contains(&word);
-    let named = entries.iter().any(|(name, _)| has_word(name));
-    // A heading has no name, and says nothing without its entries.
-    let entries = entries
-        .iter()
-        .filter(|(name, _)| word.is_empty() || !name.is_empty());
-    let found = entries.filter(|(name, text)| has_word(if named { name } else { text }));
-    let found = found.map(|(_, text)| text.as_str()).collect();
-    (start, found)
+impl Listing {
+    /// Returns the text of the entries that have `word` in their name or, if there are none, in their text. An empty word matches everything.
+    fn search(&self, word: &str) -> String {
+        // The list spells `servers.0.count` as `servers.N.count`.
+        let normalize = |segment: &str| {
+            if segment.parse::<u32>().is_ok() {
+                "n".to_owned()
+            } else {
+                segment.to_lowercase()
+            }
+        };
+        let word = word.split('.').map(normalize).collect::<Vec<_>>().join(".");
+        let has_word = |text: &String| text.to_lowercase().contains(&word);
+        let is_in_a_name = self
+            .entries
+            .iter()
+            .flat_map(|entry| &entry.name)
+            .any(has_word);
+        let is_match = |entry: &&Entry| match &entry.name {
+            Some(name) => has_word(if is_in_a_name { name } else { &entry.text }),
+            // Headings appear only in the complete list.
+            None => word.is_empty(),
+        };
+        self.entries
+            .iter()
+            .filter(is_match)
+            .map(|entry| entry.text.as_str())
+            .collect()
+    }
 }
 
-/// What a list begins with, and its entries.
-fn entries(topic: Topic) -> (String, Vec<Entry>) {
+/// Builds the list for a topic.
+fn listing(topic: Topic) -> Listing {
+    let mut intro = String::new();
     let entries = match topic {
         Topic::Samples => {
             let scenarios = files::questions()
                 .into_iter()
                 .flat_map(|(question, samples)| {
-                    headed(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
+                    sample_section(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
                 });
-            let sweeps = headed(
+            let sweeps = sample_section(
                 "\nlbsim sweep NAME\n".to_owned(),
                 SWEEPS,
                 files::samples(SWEEPS),
             );
-            let first = (String::new(), "lbsim run NAME\n".to_owned());
+            let first = Entry::heading("lbsim run NAME\n".to_owned());
             std::iter::once(first)
                 .chain(scenarios)
                 .chain(sweeps)
@@ -133,48 +169,61 @@ fn entries(topic: Topic) -> (String, Vec<Entry>) {
             let policy = |policy: PolicyConfig| {
                 let (name, about) = (policy.name(), policy.about());
                 let (listed, prefix) = (policy.listed(), format!("policy.{name}."));
-                let keys: String = keys(&listed, &prefix).map(|(_, text)| text).collect();
-                (name.to_owned(), format!("{name}\n{about}\n{keys}\n"))
+                let keys: String = keys(&listed, &prefix).map(|entry| entry.text).collect();
+                Entry::new(name, format!("{name}\n{about}\n{keys}\n"))
             };
             lbsim_analysis::policies().map(policy).collect()
         }
-        Topic::Systems => return (SYSTEMS_USE.to_owned(), SYSTEMS.iter().map(system).collect()),
-        Topic::Presets => return (PRESETS_USE.to_owned(), PRESETS.iter().map(preset).collect()),
+        Topic::Systems => {
+            intro += SYSTEMS_INTRO;
+            SYSTEMS.iter().map(system).collect()
+        }
+        Topic::Presets => {
+            intro += PRESETS_INTRO;
+            PRESETS.iter().map(preset).collect()
+        }
         Topic::Faults => {
             let fault = |name: &&str| {
                 let keys: String = keys(&KEYS, &format!("faults.N.{name}."))
-                    .map(|(_, text)| text)
+                    .map(|entry| entry.text)
                     .collect();
-                ((*name).to_owned(), format!("\n{name}\n{keys}"))
+                Entry::new(name, format!("\n{name}\n{keys}"))
             };
-            let common = keys(&KEYS, "faults.N.").filter(|(name, _)| !name.contains('.'));
-            let common: String = common.map(|(_, text)| text).collect();
-            return (
-                format!("[[faults]]\n{common}"),
-                FaultKind::WORDS.iter().map(fault).collect(),
+            let is_common =
+                |entry: &Entry| entry.name.as_ref().is_some_and(|name| !name.contains('.'));
+            intro += "[[faults]]\n";
+            intro.extend(
+                keys(&KEYS, "faults.N.")
+                    .filter(is_common)
+                    .map(|entry| entry.text),
             );
+            FaultKind::WORDS.iter().map(fault).collect()
         }
         Topic::Metrics => METRICS.iter().map(metric).collect(),
     };
-    (String::new(), entries)
+    Listing { intro, entries }
 }
 
-/// A heading, and what each of these samples of a folder shows.
-fn headed(heading: String, folder: &str, samples: impl Iterator<Item = Sample>) -> Vec<Entry> {
-    let width = files::samples(folder)
+/// Returns a heading and one entry per sample. Names are padded to the longest in `directory`.
+fn sample_section(
+    heading: String,
+    directory: &str,
+    samples: impl Iterator<Item = Sample>,
+) -> Vec<Entry> {
+    let width = files::samples(directory)
         .map(|sample| sample.name.len())
         .max()
         .unwrap_or(0);
     let samples = samples.map(|sample| {
         let text = format!("  {:width$}  {}\n", sample.name, files::about(sample.text));
-        (sample.name.to_owned(), text)
+        Entry::new(sample.name, text)
     });
-    std::iter::once((String::new(), heading))
+    std::iter::once(Entry::heading(heading))
         .chain(samples)
         .collect()
 }
 
-const SYSTEMS_USE: &str = "policy = \"NAME\", or [\"NAME\", \"NAME\"]; [policy.NAME] holds what is to differ, \
+const SYSTEMS_INTRO: &str = "policy = \"NAME\", or [\"NAME\", \"NAME\"]; [policy.NAME] holds what is to differ, \
                            version = \"...\" and plain = true among it\n";
 
 fn system(system: &System) -> Entry {
@@ -184,23 +233,23 @@ fn system(system: &System) -> Entry {
         version,
         usual,
         settings,
-        levels: [usually, plain, checks],
+        levels: [typical, plain, checks],
     } = system;
-    let mut text = format!("\n{name}: {title} {version}\n{}", rows(settings));
+    let mut text = format!("\n{name}: {title} {version}\n{}", settings_table(settings));
     for (level, settings) in [
-        (&**usual, usually),
+        (&**usual, typical),
         ("plain = true: only a list of servers", plain),
         ("with health_checks", checks),
     ] {
         if !settings.is_empty() {
-            let _ = write!(text, "{level}\n{}", rows(settings));
+            let _ = write!(text, "{level}\n{}", settings_table(settings));
         }
     }
-    ((*name).to_owned(), text)
+    Entry::new(name, text)
 }
 
-/// Each key with its value and source.
-fn rows(settings: &[Setting]) -> String {
+/// Formats settings as a table of key, value and source.
+fn settings_table(settings: &[Setting]) -> String {
     let rows = settings.iter().map(
         |Setting {
              key,
@@ -223,7 +272,7 @@ fn rows(settings: &[Setting]) -> String {
     format!("{}\n", table.trim_fmt())
 }
 
-const PRESETS_USE: &str = "[policy]\npreset = \"NAME\", or [\"NAME\", \"NAME\"]; \
+const PRESETS_INTRO: &str = "[policy]\npreset = \"NAME\", or [\"NAME\", \"NAME\"]; \
                            [policy.NAME] holds what is to differ\n";
 
 fn preset(
@@ -243,9 +292,9 @@ fn preset(
     };
     let text = format!(
         "\n{name}: {system}\npolicy {policy}\n{beside}{}",
-        rows(settings)
+        settings_table(settings)
     );
-    ((*name).to_owned(), text)
+    Entry::new(name, text)
 }
 
 fn metric(
@@ -260,13 +309,10 @@ fn metric(
     let better = better.map_or_else(String::new, |better| {
         format!(", {} is better", better.name())
     });
-    (
-        (*name).to_owned(),
-        format!("{name} [{unit}]{better}\n{}", wrapped(meaning)),
-    )
+    Entry::new(name, format!("{name} [{unit}]{better}\n{}", wrap(meaning)))
 }
 
-/// The keys whose path begins so, called by the rest of it.
+/// Returns an entry for each key that starts with `prefix`, named by the rest of its path.
 fn keys<'k>(keys: &'k [Key], prefix: &'k str) -> impl Iterator<Item = Entry> + 'k {
     keys.iter().filter_map(
         move |Key {
@@ -290,15 +336,16 @@ fn keys<'k>(keys: &'k [Key], prefix: &'k str) -> impl Iterator<Item = Entry> + '
                 "" => String::new(),
                 range => format!("  allowed: {range}{unit}"),
             };
-            Some((
-                name.to_owned(),
-                format!("{name}  {default}{range}\n{}", wrapped(meaning)),
+            Some(Entry::new(
+                name,
+                format!("{name}  {default}{range}\n{}", wrap(meaning)),
             ))
         },
     )
 }
 
-fn wrapped(text: &str) -> String {
+/// Wraps text at [`WIDTH`] and indents it by four spaces.
+fn wrap(text: &str) -> String {
     let mut lines = String::new();
     let mut length = WIDTH;
     for word in text.split_whitespace() {

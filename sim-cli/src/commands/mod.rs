@@ -1,4 +1,4 @@
-//! The command line: one file per command.
+//! Parses the command line and dispatches to the commands, each of which has its own module.
 
 mod check;
 mod compare;
@@ -25,21 +25,21 @@ use serde::Deserialize;
 
 use crate::terminal::tell;
 
-/// A simulator of distributed load balancers: each one selects servers from its own, outdated view
+/// A simulator of distributed load balancers, each of which selects servers from its own stale view
 #[derive(Parser)]
 #[command(name = "lbsim", version, max_term_width = 100)]
 enum Command {
-    /// Find out what breaks your fleet, and which line of its load balancer's configuration helps
+    /// Simulate failure tests on your fleet and recommend a load balancer configuration change
     Drill(drill::DrillArgs),
-    /// Write a scenario file from the access logs and the proxy configuration of your fleet
+    /// Write a scenario file from your access logs and proxy configuration
     Import(import::ImportArgs),
-    /// Write a scenario file for your own fleet
+    /// Write a scenario file from a few questions about your fleet
     New(new::NewArgs),
     /// Simulate a scenario with all its policies and replications
     Run(run::RunArgs),
-    /// Run an accident on your own load balancer, with its own configuration, beside the simulation
+    /// Run a failure test on your real proxy and its configuration, and compare with the simulation
     Prove(prove::ProveArgs),
-    /// Show a scenario in the browser: change its load, break a server, compare two policies
+    /// Animate a scenario in the browser: change the load, fail a server, compare policies
     Ui(ui::UiArgs),
     /// Simulate many variants of a scenario, or resume a stopped sweep
     Sweep(sweep::args::SweepArgs),
@@ -51,22 +51,23 @@ enum Command {
     Validate(validate::ValidateArgs),
     /// List what a scenario or sweep file may contain
     List(list::ListArgs),
-    /// Give an assistant the drill as tools of the Model Context Protocol, over standard input and output
+    /// Serve the drill to AI agents as Model Context Protocol tools, over standard input and output
     Mcp,
-    /// Print what a shell needs to complete commands and options
+    /// Print a shell completion script
     Completions(completions::CompletionsArgs),
 }
 
+/// Runs the command that the process arguments name, and returns its exit code.
 pub fn run() -> ExitCode {
     let matches = command().try_get_matches();
     let args = matches.and_then(|matches| {
-        Command::from_arg_matches(&matches).map_err(|wrong| wrong.format(&mut command()))
+        Command::from_arg_matches(&matches).map_err(|usage| usage.format(&mut command()))
     });
     let args = match args {
         Ok(args) => args,
-        Err(wrong) => return explain(&wrong),
+        Err(usage) => return print_usage(&usage),
     };
-    let done = match args {
+    let result = match args {
         Command::New(args) => new::new(&args),
         Command::Import(args) => import::import(&args),
         Command::Run(args) => run::run(&args),
@@ -81,7 +82,7 @@ pub fn run() -> ExitCode {
         Command::Mcp => mcp::mcp(),
         Command::Completions(args) => completions::completions(&args),
     };
-    done.unwrap_or_else(tell)
+    result.unwrap_or_else(tell)
 }
 
 /// The text below the options in `--help`: the content of `help.toml`.
@@ -115,13 +116,13 @@ fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
     command.after_help(examples + &section("Exit codes", &footer.exit_codes))
 }
 
-/// Prints the help that was asked for, or why the arguments are wrong.
-fn explain(wrong: &clap::Error) -> ExitCode {
-    match wrong.print() {
-        Err(error) if !wrong.use_stderr() && error.kind() != ErrorKind::BrokenPipe => tell(
+/// Prints the requested help or the usage error, and returns the exit code.
+fn print_usage(usage: &clap::Error) -> ExitCode {
+    match usage.print() {
+        Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => tell(
             CliError::new(1, &format!("cannot write to standard output: {error}")),
         ),
-        _ => ExitCode::from(u8::try_from(wrong.exit_code()).unwrap_or(EXIT_BAD_INPUT)),
+        _ => ExitCode::from(u8::try_from(usage.exit_code()).unwrap_or(EXIT_BAD_INPUT)),
     }
 }
 
@@ -129,36 +130,37 @@ fn explain(wrong: &clap::Error) -> ExitCode {
 mod tests {
     use super::*;
 
-    /// The examples of a command and of those below it.
+    /// Returns the example lines in the help of a command and of its subcommands.
     fn examples(command: &clap::Command) -> Vec<String> {
-        let own = command
+        let help = command
             .get_after_help()
             .map(ToString::to_string)
             .unwrap_or_default();
-        let own = own
+        let lines: Vec<String> = help
             .lines()
             .filter(|line| line.starts_with("  lbsim "))
-            .map(str::to_owned);
-        let own: Vec<String> = own.collect();
+            .map(str::to_owned)
+            .collect();
         assert!(
-            !own.is_empty() || command.has_subcommands(),
+            !lines.is_empty() || command.has_subcommands(),
             "{} has no example",
             command.get_name()
         );
-        own.into_iter()
+        lines
+            .into_iter()
             .chain(command.get_subcommands().flat_map(examples))
             .collect()
     }
 
     #[test]
-    fn the_examples_of_each_command_are_commands() {
+    fn every_example_in_the_help_parses() {
         for example in examples(&command()) {
             let words = example
                 .split(['#', '<', '>'])
                 .next()
                 .unwrap_or_default()
                 .split_whitespace();
-            // A sample takes the place of files that are not there.
+            // The argument parser checks that files exist, so use a sample in their place.
             let words = words.map(|word| match word.trim_matches('\'') {
                 "fleet.toml" | "my-sweep.toml" | "out/quickstart" => "quickstart",
                 word => word,
@@ -168,15 +170,16 @@ mod tests {
         }
     }
 
-    /// `cargo xtask man` writes them to `target/man`.
+    /// `cargo xtask man` runs this test to write the man pages to `target/man`.
     #[test]
     fn man_pages_have_examples_and_exit_codes() {
-        let room = tempfile::tempdir().expect("a folder");
-        let folder = std::env::var_os("LBSIM_MAN").map_or(room.path().to_owned(), Into::into);
-        std::fs::create_dir_all(&folder).expect("made");
-        clap_mangen::generate_to(command(), &folder).expect("written");
+        let temporary = tempfile::tempdir().expect("a folder");
+        let directory =
+            std::env::var_os("LBSIM_MAN").map_or(temporary.path().to_owned(), Into::into);
+        std::fs::create_dir_all(&directory).expect("made");
+        clap_mangen::generate_to(command(), &directory).expect("written");
         for page in ["lbsim.1", "lbsim-run.1", "lbsim-sweep.1"] {
-            let text = std::fs::read_to_string(folder.join(page)).expect(page);
+            let text = std::fs::read_to_string(directory.join(page)).expect(page);
             assert!(
                 text.contains("Examples:") && text.contains("Exit codes:"),
                 "{page}: {text}"

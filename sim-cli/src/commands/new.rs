@@ -1,4 +1,4 @@
-//! `lbsim new`: a few answers become a scenario file that explains itself.
+//! `lbsim new`: writes a commented scenario file from a few options or interactive answers.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, IsTerminal, Write as _};
@@ -17,7 +17,8 @@ pub struct NewArgs {
     /// The file to write
     #[arg(value_name = "FILE", default_value = "fleet.toml")]
     file: PathBuf,
-    /// What you run today; it is compared with others: haproxy, nginx, istio, or any of `lbsim list systems`
+    /// The proxy that you run now, to compare others with: haproxy, nginx, istio, or any of `lbsim
+    /// list systems`
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
     /// Number of load balancers
@@ -26,37 +27,39 @@ pub struct NewArgs {
     /// Number of servers
     #[arg(long, value_name = "N")]
     servers: Option<String>,
-    /// Requests of all clients together: 4200/s
+    /// Total request rate of all clients: 4200/s
     #[arg(long, value_name = "RATE")]
     rate: Option<String>,
-    /// Time that a server works on a request: the mean, 60ms, or two of mean=60ms,p50=42ms,p99=300ms
+    /// Service time of a request: the mean, 60ms, or two of mean=60ms,p50=42ms,p99=300ms
     #[arg(long, value_name = "TIME")]
     service: Option<String>,
-    /// Requests that a server works on at once, others wait: its threads or workers; or how busy servers are: 55%
+    /// Concurrency of a server (its threads or workers), or the utilization of the servers: 55%
     #[arg(long, value_name = "N")]
     slots: Option<String>,
-    /// What servers wait for: postgres,cores=8,connections=100,pool=10,time=5ms; pool: connections of each server; queries=2: for each request
+    /// A dependency that the servers call: postgres,cores=8,connections=100,pool=10,time=5ms. pool
+    /// is the connections per server; queries=2 sets the queries per request
     #[arg(long, value_name = "DATABASE")]
     behind: Option<String>,
-    /// Ask about servers of a language model
+    /// Describe LLM inference servers
     #[arg(long, conflicts_with_all = ["service", "slots", "behind"])]
     llm: bool,
-    /// The model and its GPUs, "config.json on 2 h100", or what was measured: prefill=15928/s,step=15.5ms,memory=320000
+    /// The model and its GPUs, "config.json on 2 h100", or measured values:
+    /// prefill=15928/s,step=15.5ms,memory=320000
     #[arg(long, value_name = "MODEL")]
     model: Option<String>,
-    /// What prompts begin with: a number of documents, and the tokens of each
+    /// Shared prompt prefixes: the number of documents and the tokens in each
     #[arg(long, value_name = "N x TOKENS")]
     shared: Option<String>,
-    /// Tokens of a prompt that are new each time
+    /// Number of tokens that are unique to each prompt
     #[arg(long, value_name = "TOKENS")]
     prompt: Option<String>,
-    /// Tokens of an answer
+    /// Number of tokens in a response
     #[arg(long, value_name = "TOKENS")]
     output: Option<String>,
-    /// Questions come after what was said in their chat: how many a chat has, and how far apart: "8 x 30s"
+    /// Multi-turn chats: the number of turns per chat and the time between them: "8 x 30s"
     #[arg(long, value_name = "N x TIME")]
     chat: Option<String>,
-    /// Longest time to the first token
+    /// Target for the time to first token
     #[arg(long, value_name = "TIME")]
     goal: Option<String>,
     /// Replace the file if it exists
@@ -64,6 +67,7 @@ pub struct NewArgs {
     force: bool,
 }
 
+/// Runs `lbsim new`.
 pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
     let NewArgs {
         policy,
@@ -84,16 +88,16 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         goal,
         ..
     } = args;
-    let today = if policy.is_none() {
+    let hint = if policy.is_none() {
         "; --policy says what you run today"
     } else {
         ""
     };
     if args.llm {
-        let given = [
+        let options = [
             policy, balancers, servers, rate, shared, prompt, output, chat, model, goal,
         ];
-        return write(&llm::FORM, args, given, today, llm::load);
+        return write_scenario(&llm::FORM, args, options, hint, llm::load);
     }
     if [model, shared, prompt, output, chat, goal]
         .iter()
@@ -102,17 +106,20 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         let problem = "--model, --shared, --prompt, --output, --chat and --goal are for --llm";
         return Err(problem.to_owned().into());
     }
-    let given = [policy, balancers, servers, rate, service, slots, behind];
-    write(&FORM, args, given, today, load)
+    let options = [policy, balancers, servers, rate, service, slots, behind];
+    write_scenario(&FORM, args, options, hint, load)
 }
 
-/// Asks for what is missing, and writes the file. `hint`: what could be said besides.
-fn write<const N: usize>(
+/// Asks for the missing answers, writes the file, and prints the next steps.
+///
+/// `options` has the command-line value for each question of the form. `describe` summarizes the
+/// scenario. `hint` follows the summary unless questions were asked.
+fn write_scenario<const N: usize>(
     form: &Form<N>,
     args: &NewArgs,
-    given: [&Option<String>; N],
+    options: [&Option<String>; N],
     hint: &str,
-    about: fn(&Scenario) -> String,
+    describe: fn(&Scenario) -> String,
 ) -> Result<ExitCode, CliError> {
     let (file, path) = (&args.file, args.file.display());
     if file.exists() && !args.force {
@@ -121,16 +128,16 @@ fn write<const N: usize>(
     }
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     form.read(&name, &form.examples())?;
-    let is_asked = (0..N).any(|number| form.needs(number) && given[number].is_none());
+    let is_asked = (0..N).any(|number| form.needs(number) && options[number].is_none());
     let terminal = (is_asked && io::stdin().is_terminal()).then(|| io::stdin().lock());
-    let is_guess = |number: usize| terminal.is_none() && given[number].is_none();
-    let missed: Vec<usize> = (0..form.may_miss.len())
-        .filter(|number| is_guess(*number))
+    let is_assumed = |number: usize| terminal.is_none() && options[number].is_none();
+    let unanswered: Vec<usize> = (0..form.may_miss.len())
+        .filter(|number| is_assumed(*number))
         .collect();
-    let answers = answers(form, given, terminal)?;
+    let answers = collect_answers(form, options, terminal)?;
     let scenario = form.read(&name, &answers)?;
     let text = (form.file)(&name, &answers, Some(scenario.arrivals_per_s()))?;
-    let text = text.clone() + &guesses(form, &text, &missed);
+    let text = text.clone() + &assumption_tables(form, &text, &unanswered);
     let open = || {
         if args.force {
             File::create(file)
@@ -140,44 +147,54 @@ fn write<const N: usize>(
     };
     let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("cannot write {path}: {error}"))?;
-    // Where the numbers of a model come from.
+    // For LLM servers, repeat the comment that says where the performance numbers come from.
     let model = text
         .lines()
         .find_map(|line| line.strip_prefix("[[servers]]")?.split_once("# "));
     let model = model
         .filter(|_| args.llm)
-        .map_or_else(String::new, |(_, own)| format!("the servers: {own}\n"));
+        .map_or_else(String::new, |(_, source)| {
+            format!("the servers: {source}\n")
+        });
     print(&format!(
         "{path} is written: {}{}\n{model}{}\
          \x20 lbsim drill {path}    what breaks it, and which line helps\n\
          \x20 lbsim run {path}      which policy is best\n\
          \x20 lbsim ui {path}       see it, and break a server\n\
          \x20 lbsim check {path}    all that is assumed\n",
-        about(&scenario),
+        describe(&scenario),
         if is_asked { "" } else { hint },
-        enough(&scenario, &path.to_string())
+        sizing_hint(&scenario, &path.to_string())
     ))
 }
 
-/// The command that tells how many servers keep the goal; nothing without one.
-fn enough(scenario: &Scenario, path: &str) -> String {
+/// Suggests the command that finds how many servers meet the latency goal. Returns an empty string
+/// if the scenario has no goal.
+fn sizing_hint(scenario: &Scenario, path: &str) -> String {
     if scenario.workload.goals.is_none() {
         return String::new();
     }
-    let (own, today) = (scenario.server_count(), scenario.policies[0].name());
-    let mut counts = [own / 4, own / 2, own * 3 / 4, own, own * 3 / 2, own * 2]
-        .map(|count| count.max(1))
-        .to_vec();
+    let (servers, policy) = (scenario.server_count(), scenario.policies[0].name());
+    let mut counts = [
+        servers / 4,
+        servers / 2,
+        servers * 3 / 4,
+        servers,
+        servers * 3 / 2,
+        servers * 2,
+    ]
+    .map(|count| count.max(1))
+    .to_vec();
     counts.dedup();
     let counts: Vec<String> = counts.iter().map(u32::to_string).collect();
     format!(
-        "\x20 lbsim compare {path} --by servers.0.count={} --metric goodput_per_s --set policy={today}    how many servers keep the goal\n",
+        "\x20 lbsim compare {path} --by servers.0.count={} --metric goodput_per_s --set policy={policy}    how many servers keep the goal\n",
         counts.join(",")
     )
 }
 
-/// What nobody has answered, as the file says it.
-fn guesses<const N: usize>(form: &Form<N>, text: &str, missed: &[usize]) -> String {
+/// Returns the `[[guessed]]` tables that mark the values of unanswered questions as assumptions.
+fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[usize]) -> String {
     let settings: toml::Table = text.parse().expect("it was read");
     let row = |number: &usize| {
         let key = form.may_miss[*number];
@@ -185,17 +202,18 @@ fn guesses<const N: usize>(form: &Form<N>, text: &str, missed: &[usize]) -> Stri
         let ask = toml::Value::from(&*form.questions()[*number].text);
         format!("\n[[guessed]]\nkey = \"{key}\"\nvalue = {value}\nask = {ask}\n")
     };
-    let rows = missed.iter().map(row).collect::<String>();
-    let about = "\n# Nobody has said these. Who sets a key settles it.";
+    let rows = unanswered.iter().map(row).collect::<String>();
+    let comment = "\n# Nobody has said these. Who sets a key settles it.";
     if rows.is_empty() {
         rows
     } else {
-        about.to_owned() + &rows
+        comment.to_owned() + &rows
     }
 }
 
-/// An answer, or what follows from the file of a model that it names.
-fn read(option: &str, answer: &str) -> Result<String, String> {
+/// Returns the answer unchanged, unless it names a model's `config.json`. In that case it returns
+/// the performance that is estimated from that file.
+fn resolve_answer(option: &str, answer: &str) -> Result<String, String> {
     let (path, gpus) = answer
         .trim()
         .rsplit_once(" on ")
@@ -207,10 +225,11 @@ fn read(option: &str, answer: &str) -> Result<String, String> {
     model::estimate(&config, gpus)
 }
 
-/// The answers that are given as options, and those from the terminal, if there is one.
-fn answers<const N: usize>(
+/// Returns the answer to each question: from its option or else, if there is one, from the
+/// terminal. Without a terminal, a missing required option is an error.
+fn collect_answers<const N: usize>(
     form: &Form<N>,
-    given: [&Option<String>; N],
+    options: [&Option<String>; N],
     mut terminal: Option<impl BufRead>,
 ) -> Result<[String; N], String> {
     let (mut answers, mut missing) = (form.examples(), Vec::new());
@@ -223,8 +242,9 @@ fn answers<const N: usize>(
         },
     ) in form.questions().iter().enumerate()
     {
-        let mut accept = |answer: &str| form.accept(&mut answers, number, &read(option, answer)?);
-        if let Some(answer) = given[number] {
+        let mut accept =
+            |answer: &str| form.accept(&mut answers, number, &resolve_answer(option, answer)?);
+        if let Some(answer) = options[number] {
             accept(answer).map_err(|problem| format!("{option} {answer}: {problem}"))?;
             continue;
         }
@@ -270,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_come_from_options_and_the_terminal_and_must_be_possible() {
+    fn answers_come_from_options_or_the_terminal_and_are_validated() {
         let none = None::<&[u8]>;
         let texts = |answers: [&str; 7]| answers.map(|text| Some(text.to_owned()));
         let options = texts([
@@ -282,8 +302,8 @@ mod tests {
             "2",
             "nothing",
         ]);
-        let given = answers(&FORM, options.each_ref(), none).expect("possible");
-        let scenario = FORM.read("web", &given).expect("a scenario");
+        let accepted = collect_answers(&FORM, options.each_ref(), none).expect("possible");
+        let scenario = FORM.read("web", &accepted).expect("a scenario");
         assert_eq!(
             (
                 scenario.server_count(),
@@ -299,16 +319,17 @@ mod tests {
         );
 
         let mut options = [None, None, Some("9".to_owned()), None, None, None, None];
-        let missing = answers(&FORM, options.each_ref(), none).expect_err("none");
+        let missing = collect_answers(&FORM, options.each_ref(), none).expect_err("none");
         assert!(
             missing.contains("--rate 4200/s") && missing.contains("--slots 12"),
             "{missing}"
         );
         let typed =
             "haproxy\n3\n100/min\n\nmany\n0\n3\npostgres\ndb cores=4,connections=9,time=5ms\n";
-        let given = answers(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");
+        let accepted =
+            collect_answers(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");
         assert_eq!(
-            given,
+            accepted,
             [
                 "haproxy",
                 "3",
@@ -319,19 +340,19 @@ mod tests {
                 "db cores=4,connections=9,time=5ms"
             ]
         );
-        assert!(answers(&FORM, options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
-        let wrong = ["apache", "0", "0", "4200", "60", "1.5", "postgres"]
+        assert!(collect_answers(&FORM, options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
+        let invalid = ["apache", "0", "0", "4200", "60", "1.5", "postgres"]
             .into_iter()
             .enumerate();
-        for (option, wrong) in wrong.chain([
+        for (option, invalid) in invalid.chain([
             (4, "p50=60"),
             (4, "p5ms"),
             (5, "101%"),
             (6, "cores=0,connections=0,time=5ms"),
         ]) {
             options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "nothing"]);
-            options[option] = Some(wrong.to_owned());
-            let problem = answers(&FORM, options.each_ref(), none).expect_err(wrong);
+            options[option] = Some(invalid.to_owned());
+            let problem = collect_answers(&FORM, options.each_ref(), none).expect_err(invalid);
             assert!(
                 problem.starts_with(&FORM.questions()[option].option),
                 "{problem}"

@@ -1,4 +1,7 @@
-//! `lbsim prove`: an accident and the line that helps, on the user's own load balancer, beside the simulation.
+//! `lbsim prove`: runs a failure test on the user's real proxy and compares it with the simulation.
+//!
+//! The proxy runs on loopback between emulated clients and servers, once with the current
+//! configuration and once with the change that `lbsim drill` recommends.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -26,50 +29,53 @@ use crate::input::Given;
 use crate::terminal::progress::while_running;
 use crate::terminal::{self, say, signals};
 
-/// Runs of each configuration, all at the same time.
+/// The number of concurrent runs of each configuration when a single test is run.
 const RUNS: u32 = 3;
-/// Requests a second that a core carries with true times, those of all runs together.
-const MOST_PER_S: f64 = 2_500.0;
-/// With fewer, one server would be too large a part of a fleet that is scaled down.
-const SERVERS_LEAST: u32 = 10;
-/// Load balancers of a run: each is a process.
-const NODES_MOST: u32 = 4;
-/// The most proxy processes that run concurrently. Caddy and Traefik keep hundreds of idle
+/// The total request rate that one core can emulate with accurate timing.
+const MAX_RATE_PER_CORE: f64 = 2_500.0;
+/// A fleet is not scaled down below this size, because one server would be too large a part of it.
+const MIN_SERVERS: u32 = 10;
+/// The maximum number of load balancers in a run. Each one is a process.
+const MAX_NODES: u32 = 4;
+/// The maximum number of concurrent proxy processes. Caddy and Traefik keep hundreds of idle
 /// connections each, and 28 of them exhausted a limit of 20,000 open files.
-const PROCESSES_MOST: usize = 16;
-/// Times are not true if requests come later [ms].
-const LATE_MS: f64 = 3.0;
-/// So many more or fewer requests fail really, as a share of all, and of those that fail: more is not by chance.
-const DIFFERS: f64 = 5e-3;
-const DIFFERS_PART: f64 = 0.15;
-/// The way to an emulated server. It matters: the sooner a dead server refuses, the idler it looks.
-const LOOPBACK: &str = "{ constant.mean = '50us' }";
-/// Steps of the progress.
-const STEPS: u64 = 1_000_000;
+const MAX_PROCESSES: usize = 16;
+/// If requests are sent later than this, the machine was too busy for accurate timing.
+const MAX_LATENESS_MS: f64 = 3.0;
+/// The real and the simulated error rate disagree if they differ by more than this, plus
+/// [`RELATIVE_TOLERANCE`] times the simulated rate. Smaller differences can be due to chance.
+const ABSOLUTE_TOLERANCE: f64 = 5e-3;
+/// The part of the tolerance that grows with the simulated error rate.
+const RELATIVE_TOLERANCE: f64 = 0.15;
+/// The network delay to an emulated server. It affects the result: the sooner a crashed server
+/// refuses a connection, the less loaded it appears.
+const LOOPBACK_DELAY: &str = "{ constant.mean = '50us' }";
+/// The resolution of the progress bar.
+const PROGRESS_STEPS: u64 = 1_000_000;
 
 #[derive(clap::Args)]
 pub struct ProveArgs {
     /// The scenario: a file, one of `lbsim list samples`, or - for standard input
     #[arg(value_name = "SCENARIO")]
     scenario: PathBuf,
-    /// The configuration of its load balancer, such as haproxy.cfg; copies of it run on this computer alone
+    /// The proxy configuration, such as haproxy.cfg; copies of it run on this machine only
     #[arg(value_name = "CONFIG")]
     configuration: PathBuf,
-    /// What happens, as `lbsim drill` calls it [default: what hurts most]
+    /// The failure test to run, as `lbsim drill` names it [default: the one with the worst impact]
     #[arg(long, value_name = "NAME")]
     accident: Option<String>,
-    /// Everything happens that can, once each
+    /// Run every failure test that can be emulated, once each
     #[arg(long, conflicts_with = "accident")]
     all: bool,
-    /// The load balancer's program [default: the one that is installed]
+    /// Path of the proxy binary [default: the installed one]
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
-    /// Replace a value: nodes.count=16, servers.0.capacity=8
+    /// Override a scenario key: nodes.count=16, servers.0.capacity=8
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
 }
 
-/// A configuration of the user, and the fleet in it.
+/// The user's proxy configuration file, and the fleet in it that the scenario describes.
 struct Configuration {
     name: String,
     text: String,
@@ -77,23 +83,24 @@ struct Configuration {
     system: &'static System,
 }
 
-/// An accident, with one of the configurations.
+/// One failure test with one configuration, and its simulated and real results.
 struct Case<'a> {
     accident: &'a Accident,
-    /// That of today, or the help: `A`.
+    /// The recommended change, or the empty change for the current configuration.
     change: &'a Change,
     simulated: Point,
     real: Vec<Run>,
 }
 
+/// Runs `lbsim prove`.
 pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
     let given = Given::find(&args.scenario, &[SCENARIOS])?;
     let (scenario, _) = given
         .read(&args.set)
         .map_err(|errors| given.wrong(&errors))?;
-    let own = Configuration::new(&args.configuration, &scenario.name)?;
-    let version = version(own.system, args.program.as_deref())?;
-    let (set, scaled) = scaled(&scenario, &args.set);
+    let configuration = Configuration::new(&args.configuration, &scenario.name)?;
+    let version = version(configuration.system, args.program.as_deref())?;
+    let (set, scaling_note) = scale_down(&scenario, &args.set);
     let drilled = Drilled {
         given,
         set: &set,
@@ -105,53 +112,55 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
     let read = |set: &Overrides| drilled.given.read(set).map(|(scenario, _)| scenario);
     let fleet = Fleet::new(&drilled.given.text, &set, &read, simulate);
     let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
-    own.fits(&fleet)?;
-    let calm = fleet.scenario(&fleet.accidents[0], std::slice::from_ref(&fleet.today));
-    let calm = calm.map_err(|errors| drilled.given.wrong(&errors))?;
-    is_possible(&calm).map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
+    configuration.check_matches(&fleet)?;
+    let baseline = fleet.scenario(&fleet.accidents[0], std::slice::from_ref(&fleet.today));
+    let baseline = baseline.map_err(|errors| drilled.given.wrong(&errors))?;
+    is_possible(&baseline)
+        .map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
     let named = args
         .accident
         .as_deref()
-        .map(|name| named(&fleet, name))
+        .map(|name| find_test(&fleet, name))
         .transpose()?;
     let drill = drill::advice(&fleet, &|text| say(text))?;
     let help = drill.help.first().map(|help| &help.change);
     let changes: Vec<&Change> = std::iter::once(&fleet.today).chain(help).collect();
     let accidents = match named {
         Some(accident) => vec![accident],
-        None => worst(&drill, args.all),
+        None => select_tests(&drill, args.all),
     };
-    let mut cases = simulated(&fleet, &accidents, &changes)?;
-    let left_out = own.prove(args.program.as_deref(), &mut cases)?;
-    let text = text(&cases, &version)
-        + &own.copied(help, &left_out)
-        + &scaled
-        + &untried(&drill, args.all);
+    let mut cases = simulate_cases(&fleet, &accidents, &changes)?;
+    let left_out = configuration.prove(args.program.as_deref(), &mut cases)?;
+    let text = format_comparison(&cases, &version)
+        + &configuration.describe_copies(help, &left_out)
+        + &scaling_note
+        + &explain_skipped_tests(&drill, args.all);
     terminal::print(&text)
 }
 
 impl Configuration {
+    /// Reads a configuration file and selects the fleet that best matches the name `fleet`.
     fn new(path: &Path, fleet: &str) -> Result<Self, CliError> {
         let name = name(path);
         let text = files::read(path).map_err(|error| cannot_read(path, &error))?;
         let fleets = proxy::read(&text);
         let fleets = fleets.ok_or_else(|| format!("{name} configures no load balancer"))?;
         let fleets = fleets.map_err(|error| format!("{name}, {error}"))?;
-        let own = chosen(&fleets, Some(fleet)).filter(|own| !own.servers.is_empty());
-        let own = own.ok_or_else(|| format!("{name} lists no servers"))?;
-        let system = system(own.system);
+        let selected = chosen(&fleets, Some(fleet)).filter(|selected| !selected.servers.is_empty());
+        let selected = selected.ok_or_else(|| format!("{name} lists no servers"))?;
+        let system = system(selected.system);
         let system =
-            system.ok_or_else(|| format!("{name}: lbsim cannot start {} yet", own.system))?;
+            system.ok_or_else(|| format!("{name}: lbsim cannot start {} yet", selected.system))?;
         Ok(Self {
             name,
-            fleet: own.clone(),
+            fleet: selected.clone(),
             system,
             text,
         })
     }
 
-    /// Whether the scenario is about such a load balancer.
-    fn fits(&self, fleet: &Fleet<'_>) -> Result<(), String> {
+    /// Checks that the scenario models the same proxy as this configuration.
+    fn check_matches(&self, fleet: &Fleet<'_>) -> Result<(), String> {
         let Self { name, system, .. } = self;
         if fleet.system == system.name {
             return Ok(());
@@ -163,7 +172,8 @@ impl Configuration {
         ))
     }
 
-    /// Makes the real runs of all cases, with the same requests as the simulated ones. Returns what the copies lack.
+    /// Runs all cases on the real proxy, with the same requests as in the simulation. Returns the
+    /// parts of the configuration that its copies omit.
     fn prove(
         &self,
         program: Option<&Path>,
@@ -177,21 +187,21 @@ impl Configuration {
             },
         );
         let stop = Arc::new(AtomicBool::new(false));
-        let ended = signals::catch_all(&stop)?;
-        // All have as many runs, and about as many requests.
+        let interruption = signals::catch_all(&stop)?;
+        // All cases have the same number of runs and about the same request rate.
         let Case {
             simulated: Point { scenario, runs, .. },
             ..
         } = &cases[0];
-        let by_rate = most_per_s() / scenario.offered_per_s().unwrap_or(1.0);
-        let at_once = (by_rate as usize).min(PROCESSES_MOST / scenario.nodes.count as usize);
-        let at_once = (at_once / runs.len()).max(2);
-        for cases in cases.chunks_mut(at_once) {
+        let by_rate = max_total_rate() / scenario.offered_per_s().unwrap_or(1.0);
+        let concurrency = (by_rate as usize).min(MAX_PROCESSES / scenario.nodes.count as usize);
+        let concurrency = (concurrency / runs.len()).max(2);
+        for cases in cases.chunks_mut(concurrency) {
             let trials = cases.iter().flat_map(Case::trials).collect::<Vec<_>>();
             let progress = Progress::default();
             progress.runs.store(trials.len() as u64, Relaxed);
             progress.running.store(trials.len() as u64, Relaxed);
-            progress.cost_ns.store(STEPS, Relaxed);
+            progress.cost_ns.store(PROGRESS_STEPS, Relaxed);
             let proof = Proof {
                 programs: &[Program {
                     system: self.system,
@@ -203,12 +213,12 @@ impl Configuration {
                 told: &|share| {
                     progress
                         .done_ns
-                        .store((share * STEPS as f64) as u64, Relaxed);
+                        .store((share * PROGRESS_STEPS as f64) as u64, Relaxed);
                 },
             };
             let proved = while_running(&progress, false, || lbsim_prove::run(&proof));
             if stop.load(Relaxed) {
-                return Err(ended());
+                return Err(interruption());
             }
             let proved = proved.map_err(|problem| format!("{}: {problem}", self.name))?;
             let mut runs = proved.runs.into_iter();
@@ -220,8 +230,8 @@ impl Configuration {
         Ok(left_out)
     }
 
-    /// What ran: the lines to paste, and what the copies lack.
-    fn copied(&self, help: Option<&Change>, left_out: &[String]) -> String {
+    /// Describes what was run: the recommended lines, and what the copies of the file omit.
+    fn describe_copies(&self, help: Option<&Change>, left_out: &[String]) -> String {
         let lines = help.map_or_else(
             || "`lbsim drill` advises no line.\n".to_owned(),
             |help| drill::text::paste(1, help),
@@ -239,6 +249,7 @@ impl Configuration {
 }
 
 impl Case<'_> {
+    /// Returns one real run for each simulated replication.
     fn trials(&self) -> impl Iterator<Item = Trial> {
         let lines = self.change.lines.iter();
         // Emulated servers respond to a health check at any path.
@@ -259,44 +270,48 @@ impl Case<'_> {
     }
 }
 
-/// What this computer carries with true times, all runs together [requests/s].
-fn most_per_s() -> f64 {
-    MOST_PER_S * thread::available_parallelism().map_or(1, usize::from) as f64
+/// Returns the total request rate that this machine can emulate with accurate timing.
+fn max_total_rate() -> f64 {
+    MAX_RATE_PER_CORE * thread::available_parallelism().map_or(1, usize::from) as f64
 }
 
-/// Settings of a smaller fleet that is as busy, if this computer cannot carry the whole one, and what to say about it.
-fn scaled(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, String) {
+/// Scales the fleet down, at the same utilization, if this machine cannot emulate all of it.
+///
+/// Returns `set` with the necessary overrides appended, and a note for the user. The note is empty
+/// if the fleet is unchanged.
+fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, String) {
     let (mut set, mut smaller) = (set.to_vec(), scenario.clone());
     let rate = scenario.offered_per_s().unwrap_or(0.0);
-    let share = (most_per_s() / f64::from(2 * RUNS) / rate).min(1.0);
-    if share >= 1.0 && scenario.nodes.count <= NODES_MOST {
+    let share = (max_total_rate() / f64::from(2 * RUNS) / rate).min(1.0);
+    if share >= 1.0 && scenario.nodes.count <= MAX_NODES {
         return (set, String::new());
     }
     let servers = scenario.configured_count();
     let share_of_servers = share
-        .max(f64::from(SERVERS_LEAST) / f64::from(servers))
+        .max(f64::from(MIN_SERVERS) / f64::from(servers))
         .min(1.0);
-    let part = |count: u32, share: f64| ((f64::from(count) * share).round() as u32).max(1);
-    let fewer = |count: &mut u32, by_zone: &[(String, u32)], share: f64| {
+    let scale = |count: u32, share: f64| ((f64::from(count) * share).round() as u32).max(1);
+    // Scales a count in place, zone by zone if it has zones, and returns its TOML value.
+    let scale_count = |count: &mut u32, by_zone: &[(String, u32)], share: f64| {
         if by_zone.is_empty() {
-            *count = part(*count, share);
+            *count = scale(*count, share);
             return count.to_string();
         }
-        let own = by_zone
+        let zones = by_zone
             .iter()
-            .map(|(zone, count)| (zone, part(*count, share).min(*count)));
-        *count = own.clone().map(|(_, count)| count).sum();
-        let own: Vec<String> = own
+            .map(|(zone, count)| (zone, scale(*count, share).min(*count)));
+        *count = zones.clone().map(|(_, count)| count).sum();
+        let zones: Vec<String> = zones
             .map(|(zone, count)| format!("{zone:?} = {count}"))
             .collect();
-        format!("{{ {} }}", own.join(", "))
+        format!("{{ {} }}", zones.join(", "))
     };
     let mut change = |key: String, value: String| set.push((key, value));
     for (number, group) in smaller.servers.iter_mut().enumerate() {
-        group.capacity = part(group.capacity, share / share_of_servers);
+        group.capacity = scale(group.capacity, share / share_of_servers);
         change(
             format!("servers.{number}.count"),
-            fewer(&mut group.count, &group.by_zone, share_of_servers),
+            scale_count(&mut group.count, &group.by_zone, share_of_servers),
         );
         change(
             format!("servers.{number}.capacity"),
@@ -304,46 +319,47 @@ fn scaled(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, Strin
         );
     }
     let mut nodes = scenario.nodes.count;
-    let share_of_nodes = (f64::from(NODES_MOST) / f64::from(nodes)).min(1.0);
+    let share_of_nodes = (f64::from(MAX_NODES) / f64::from(nodes)).min(1.0);
     change(
         "nodes.count".to_owned(),
-        fewer(&mut nodes, &scenario.nodes.by_zone, share_of_nodes),
+        scale_count(&mut nodes, &scenario.nodes.by_zone, share_of_nodes),
     );
-    let left = smaller.slots() as f64 / scenario.slots() as f64;
-    smaller.scale_load(left);
+    let remaining = smaller.slots() as f64 / scenario.slots() as f64;
+    smaller.scale_load(remaining);
     change("workload.arrivals".to_owned(), smaller.busier(1.0, 0, 0));
     let text = format!(
         "\nThe fleet is too large for this computer. Both real and simulated are {nodes} of {} load balancers and {} of {servers} servers, with {} of the slots and of the {rate:.0} requests/s.\n",
         scenario.nodes.count,
         smaller.configured_count(),
-        drill::share(left),
+        drill::share(remaining),
     );
     (set, text)
 }
 
-fn named<'a>(fleet: &'a Fleet<'_>, name: &str) -> Result<&'a Accident, String> {
+/// Finds the failure test with this name, and checks that it can be emulated.
+fn find_test<'a>(fleet: &'a Fleet<'_>, name: &str) -> Result<&'a Accident, String> {
     let names: Vec<&str> = fleet
         .accidents
         .iter()
-        .map(|own| own.name.as_str())
+        .map(|test| test.name.as_str())
         .collect();
-    let found = fleet
+    let matching = fleet
         .accidents
         .iter()
         .find(|accident| accident.name == name);
-    let accident = found.ok_or_else(|| match nearest(name, &names) {
-        Some(meant) => format!("there is no accident `{name}`: did you mean `{meant}`?"),
+    let accident = matching.ok_or_else(|| match nearest(name, &names) {
+        Some(suggestion) => format!("there is no accident `{name}`: did you mean `{suggestion}`?"),
         None => format!(
             "there is no accident `{name}`; there are: {}",
             names.join("; ")
         ),
     })?;
-    scenario(fleet, accident, &fleet.today).map(|_| accident)
+    emulated_scenario(fleet, accident, &fleet.today).map(|_| accident)
 }
 
-/// What hurts most today of what can happen to emulated servers, or everything that can.
-fn worst(drill: &Drill, all: bool) -> Vec<&Accident> {
-    let is_possible = |row: &&Row| possible(&row.accident, &row.points[0].scenario).is_ok();
+/// Returns the failure tests that can be emulated: all of them, or the one with the worst impact.
+fn select_tests(drill: &Drill, all: bool) -> Vec<&Accident> {
+    let is_possible = |row: &&Row| check_emulable(&row.accident, &row.points[0].scenario).is_ok();
     let mut rows: Vec<&Row> = drill.rows.iter().filter(is_possible).collect();
     if !all {
         let harm = |row: &&Row| drill.objective.harm(&row.points[0]);
@@ -356,8 +372,8 @@ fn worst(drill: &Drill, all: bool) -> Vec<&Accident> {
     rows.into_iter().map(|row| &row.accident).collect()
 }
 
-/// Why accidents were left out: all of them, or those that break the objective.
-fn untried(drill: &Drill, all: bool) -> String {
+/// Explains why tests cannot be emulated. Without `all`, it covers only tests that violate the SLO.
+fn explain_skipped_tests(drill: &Drill, all: bool) -> String {
     let broken = drill.broken(0);
     let rows = drill
         .rows
@@ -365,16 +381,17 @@ fn untried(drill: &Drill, all: bool) -> String {
         .enumerate()
         .filter(|(number, _)| all || broken.contains(number));
     let reasons =
-        rows.filter_map(|(_, row)| possible(&row.accident, &row.points[0].scenario).err());
+        rows.filter_map(|(_, row)| check_emulable(&row.accident, &row.points[0].scenario).err());
     reasons.map(|reason| reason + ".\n").collect()
 }
 
-fn possible(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
-    let asks_again = accident
+/// Checks that the emulated clients and servers can reproduce a failure test.
+fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
+    let has_client_retries = accident
         .settings
         .iter()
         .any(|(key, _)| key.starts_with("workload.retries"));
-    let reason = if asks_again {
+    let reason = if has_client_retries {
         Err("emulated clients ask once")
     } else {
         is_possible(scenario)
@@ -382,21 +399,27 @@ fn possible(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
     reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", accident.name))
 }
 
-/// As emulated clients and servers can have it.
-fn scenario(fleet: &Fleet<'_>, accident: &Accident, change: &Change) -> Result<Scenario, String> {
-    let mut here = accident.clone();
+/// Builds the scenario of a failure test under the conditions of the emulation.
+fn emulated_scenario(
+    fleet: &Fleet<'_>,
+    accident: &Accident,
+    change: &Change,
+) -> Result<Scenario, String> {
+    let mut emulated = accident.clone();
     let hops = ["network.node_server", "network.server_node"];
-    here.settings
-        .extend(hops.map(|key| (key.to_owned(), LOOPBACK.to_owned())));
-    let scenario = fleet.scenario(&here, std::slice::from_ref(change));
+    emulated
+        .settings
+        .extend(hops.map(|key| (key.to_owned(), LOOPBACK_DELAY.to_owned())));
+    let scenario = fleet.scenario(&emulated, std::slice::from_ref(change));
     let mut scenario = scenario.map_err(|errors| errors[0].to_string())?;
-    possible(accident, &scenario)?;
-    // They keep no cookies.
+    check_emulable(accident, &scenario)?;
+    // Emulated clients do not keep cookies.
     (scenario.sticky, scenario.workload.sessions) = (None, None);
     Ok(scenario)
 }
 
-fn simulated<'a>(
+/// Simulates each failure test with each configuration. The real runs are still missing.
+fn simulate_cases<'a>(
     fleet: &Fleet<'_>,
     accidents: &[&'a Accident],
     changes: &[&'a Change],
@@ -404,9 +427,9 @@ fn simulated<'a>(
     let runs = if accidents.len() > 1 { 1 } else { RUNS };
     let cases = accidents
         .iter()
-        .flat_map(|own| changes.iter().map(move |change| (*own, *change)));
+        .flat_map(|test| changes.iter().map(move |change| (*test, *change)));
     let named = |(accident, change): (&Accident, &Change)| {
-        let mut scenario = scenario(fleet, accident, change)?;
+        let mut scenario = emulated_scenario(fleet, accident, change)?;
         (scenario.replications, scenario.replications_max) = (runs, runs);
         Ok((accident.name.clone(), scenario))
     };
@@ -420,20 +443,23 @@ fn simulated<'a>(
     Ok(cases.zip(points.points).map(case).collect())
 }
 
-/// Whether reality is as simulated, all figures, and how far to trust them.
-fn text(cases: &[Case<'_>], version: &str) -> String {
+/// Formats the comparison: a conclusion, a warning if the timing was inaccurate, and a table.
+fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
     let mut table = Table::new();
     table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
     table.set_header(["", "real\nfail", "\np99", "simulated\nfail", "\np99", ""]);
     let mut sentences = Vec::new();
-    let mut differ = 0;
+    let mut disagreements = 0;
     for case in cases {
-        let is_today = case.change.lines.is_empty();
-        if is_today {
+        let is_current = case.change.lines.is_empty();
+        if is_current {
             table.add_row([&case.accident.name]);
         }
-        let [mean, failed] = spread(case.real.iter().map(Run::failed), share);
-        let [_, p99] = spread(case.real.iter().map(Run::p99_ms), ms);
+        let FormattedMean {
+            plain: mean,
+            with_range: failed,
+        } = format_mean(case.real.iter().map(Run::failed), share);
+        let p99 = format_mean(case.real.iter().map(Run::p99_ms), ms).with_range;
         let p99 = if case.real.iter().all(|run| run.took_ns.is_empty()) {
             String::new()
         } else {
@@ -441,10 +467,11 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
         };
         let simulated = drill::failed(&case.simulated);
         let real = case.real.iter().map(Run::failed).sum::<f64>() / case.real.len() as f64;
-        let differs = (real - simulated).abs() > DIFFERS + DIFFERS_PART * simulated;
-        differ += usize::from(differs);
+        let differs =
+            (real - simulated).abs() > ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * simulated;
+        disagreements += usize::from(differs);
         let simulated_p99 = p99_ms(&case.simulated).map_or_else(String::new, ms);
-        let title = if is_today { "  today" } else { "  with A" };
+        let title = if is_current { "  today" } else { "  with A" };
         table.add_row([
             title,
             &failed,
@@ -453,24 +480,24 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
             &simulated_p99,
             if differs { "≠" } else { "" },
         ]);
-        sentences.push(if is_today {
+        sentences.push(if is_current {
             format!("{mean} of the requests really fail")
         } else {
             format!("{mean} with `{}`", case.change.brief())
         });
     }
     let sentence = if cases[0].real.len() > 1 {
-        let doubt = "\nThe simulation says otherwise (≠). Is the scenario that of this file? `lbsim import` writes one that is.";
-        let doubt = if differ > 0 { doubt } else { "" };
+        let warning = "\nThe simulation says otherwise (≠). Is the scenario that of this file? `lbsim import` writes one that is.";
+        let warning = if disagreements > 0 { warning } else { "" };
         format!(
-            "{}: {}.{doubt}",
+            "{}: {}.{warning}",
             cases[0].accident.name,
             sentences.join(", and ")
         )
     } else {
         format!(
             "In {} of {} cases as many requests really fail as simulated.",
-            cases.len() - differ,
+            cases.len() - disagreements,
             cases.len()
         )
     };
@@ -479,7 +506,7 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
         .flat_map(|case| &case.real)
         .map(Run::late_ms)
         .fold(0.0, f64::max);
-    let late = if late_ms > LATE_MS {
+    let late = if late_ms > MAX_LATENESS_MS {
         format!(
             "This computer was busy: requests came up to {} late. Try again when it is quiet.\n",
             ms(late_ms)
@@ -493,19 +520,29 @@ fn text(cases: &[Case<'_>], version: &str) -> String {
     )
 }
 
-/// The mean, and the same with the extremes if they differ: `24 % (22 to 25 %)`.
-fn spread(values: impl Iterator<Item = f64>, written: fn(f64) -> String) -> [String; 2] {
+/// A formatted mean over the real runs.
+struct FormattedMean {
+    /// The mean alone: `24 %`.
+    plain: String,
+    /// The mean and the range, unless both ends print the same: `24 % (22 to 25 %)`.
+    with_range: String,
+}
+
+fn format_mean(values: impl Iterator<Item = f64>, format: fn(f64) -> String) -> FormattedMean {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
-    let mean = written(values.iter().sum::<f64>() / values.len() as f64);
-    let [least, most] = [values[0], values[values.len() - 1]].map(written);
-    let unit = most.find(' ').map_or("", |at| &most[at..]);
-    let least = least.strip_suffix(unit).unwrap_or(&least);
-    let is_one = most.strip_suffix(unit) == Some(least);
-    let all = if is_one {
+    let mean = format(values.iter().sum::<f64>() / values.len() as f64);
+    let [min, max] = [values[0], values[values.len() - 1]].map(format);
+    let unit = max.find(' ').map_or("", |at| &max[at..]);
+    let min = min.strip_suffix(unit).unwrap_or(&min);
+    let is_single_value = max.strip_suffix(unit) == Some(min);
+    let with_range = if is_single_value {
         mean.clone()
     } else {
-        format!("{mean} ({least} to {most})")
+        format!("{mean} ({min} to {max})")
     };
-    [mean, all]
+    FormattedMean {
+        plain: mean,
+        with_range,
+    }
 }

@@ -15,7 +15,7 @@ use lbsim_render::format::metrics;
 use lbsim_render::html;
 use lbsim_render::json::run as json;
 use lbsim_render::text::run as summary;
-use serde_json::{Map, json};
+use serde::Serialize;
 use sim_core::config::{Scenario, TraceConfig};
 
 use super::sweep;
@@ -23,32 +23,34 @@ use crate::input::ScenarioArgs;
 use crate::simulate::{failed, simulate, simulate_like};
 use crate::terminal;
 
-/// Other accidents than those asked for are simulated only if that takes less than so long on one core [s].
+/// Alternative versions of a scenario are simulated only if the scenario itself takes at most this
+/// many seconds on one core.
 pub const OTHERWISE_MAX_S: f64 = 60.0;
 
 #[derive(clap::Args)]
 pub struct RunArgs {
     #[command(flatten)]
     scenario: ScenarioArgs,
-    /// Seed, instead of that of the scenario
+    /// Override the seed of the scenario
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Number of replications, instead of that of the scenario
+    /// Override the number of replications
     #[arg(long, value_name = "R")]
     replications: Option<u32>,
     /// Number of threads; it does not change the results [default: all cores]
     #[arg(long, value_name = "T")]
     threads: Option<usize>,
-    /// Folder for the results; the same command goes on where it was stopped
+    /// Directory for the results; the same command resumes after an interruption
     #[arg(short, long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// File for a line about each request of the first policy's first run, which `lbsim import` reads
+    /// Write an access log of the first run of the first policy, which `lbsim import` can read
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
-    /// File for a report: the results as a page that a browser shows without lbsim
+    /// Write the results as a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Metric to show, one of `lbsim list metrics`; may be repeated. The first one says which policy is best
+    /// Metric to show, from `lbsim list metrics`; may be repeated. The first decides the best
+    /// policy
     #[arg(long, value_name = "NAME")]
     metric: Vec<String>,
     /// Show all metrics
@@ -57,11 +59,21 @@ pub struct RunArgs {
     /// Print one JSON object and nothing else
     #[arg(long)]
     json: bool,
-    /// Print failed expectations only
+    /// Print only the expectations that failed
     #[arg(short, long)]
     quiet: bool,
 }
 
+/// The fields that `lbsim run` adds to the manifest of a results directory.
+#[derive(Serialize)]
+struct ManifestExtras<'a> {
+    /// The first lines of the summary, which name the best policy.
+    answer: &'a str,
+    notes: String,
+    traces: &'a [lbsim_import::trace::SkippedLines],
+}
+
+/// Runs `lbsim run`. Exits with 1 if an expectation of the scenario fails.
 pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     let RunArgs {
         scenario,
@@ -72,41 +84,41 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         ..
     } = args;
     let overrides = sweep::args::overrides(&scenario.set, args.seed, args.replications);
-    let given = scenario.open()?;
-    let plan = given.plan(&overrides)?;
-    let named = args
+    let input = scenario.open()?;
+    let plan = input.plan(&overrides)?;
+    let requested_metrics = args
         .metric
         .iter()
         .map(|name| metrics::named(name, &plan.subjects[0].scenario));
-    let named = named.collect::<Result<Vec<_>, _>>()?;
+    let requested_metrics = requested_metrics.collect::<Result<Vec<_>, _>>()?;
     html.as_deref().map_or(Ok(()), html::check)?;
     args.log.as_ref().map_or(Ok(()), |file| {
         files::check_replaceable(file, request_log::HEADER)
     })?;
-    // Only the files have the loads of servers over time.
+    // The load of each server over time appears only in the results directory.
     let server_series = out.is_some();
     let executor = Executor {
         server_series,
         ..Executor::new(args.threads)
     };
     let (out, is_quiet) = (out.as_deref(), *quiet || *json);
-    let open = |config: &TraceConfig| given.trace(config);
+    let open = |config: &TraceConfig| input.trace(config);
     let task = Task {
         folder: out,
         ..Task::whole(&plan, &executor, &open)
     };
     let runs = simulate(&task, is_quiet)?;
-    let (results, skipped) = (runs.results(&plan), given.traces.skipped());
+    let (results, skipped) = (runs.results(&plan), input.traces.skipped());
     if let Some(log) = &args.log {
-        request_log::write(log, &results.points[0].scenario, &given)?;
+        request_log::write(log, &results.points[0].scenario, &input)?;
     }
     let checks = assertions::evaluate(&results);
-    let judge = RankingMetric::for_results(&results, &named);
+    let judge = RankingMetric::for_results(&results, &requested_metrics);
     let answer = summary::answer(&results, judge);
-    let otherwise = if is_quiet && html.is_none() {
+    let variants = if is_quiet && html.is_none() {
         String::new()
     } else {
-        otherwise(&task, judge)?
+        compare_fault_variants(&task, judge)?
     };
     if let Some(out) = out {
         let about = [
@@ -118,8 +130,8 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         folder::write(out, &results, &runs, Map::from_iter(about)).map_err(failed)?;
     }
     if let Some(html) = html {
-        let notes = summary::notes(&results, &skipped) + &otherwise;
-        let film = |scenario: &Scenario| given.film(scenario, args.threads);
+        let notes = summary::notes(&results, &skipped) + &variants;
+        let film = |scenario: &Scenario| input.film(scenario, args.threads);
         html::write(html, &results, &notes, judge, None, Some(&film))?;
     }
     let text = if *json {
@@ -138,7 +150,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         ];
         let written = written.into_iter().flatten().collect::<Vec<_>>().join(", ");
         let end = match &written[..] {
-            "" if files::is_inside(&given.file) => {
+            "" if files::is_inside(&input.file) => {
                 "this was a sample: `lbsim list samples` has more, `lbsim new` describes your fleet"
             }
             "" => {
@@ -147,8 +159,8 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
             written => written,
         };
         answer
-            + &otherwise
-            + &summary::text(&results, &checks, &skipped, &named, args.all)
+            + &variants
+            + &summary::text(&results, &checks, &skipped, &requested_metrics, args.all)
             + &format!("\n{end}\n")
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
@@ -157,20 +169,21 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     )))
 }
 
-/// The answer for accidents of the other kind, if the scenario does not say which.
-fn otherwise(task: &Task<'_>, judge: RankingMetric) -> Result<String, CliError> {
+/// Simulates each variant of the scenario in which a fault behaves differently, and returns the
+/// best policy of each as text. The ranking may depend on such details.
+fn compare_fault_variants(task: &Task<'_>, judge: RankingMetric) -> Result<String, CliError> {
     let scenario = &*task.plan.subjects[0].scenario;
     if scenario.policies.len() > 1 && scenario.is_calm() {
         return Ok(summary::CALM.to_owned());
     }
     let mut text = String::new();
-    for (what, other) in scenario.otherwise() {
+    for (description, variant) in scenario.otherwise() {
         let answer = if task.plan.time_s() > OTHERWISE_MAX_S {
             "not simulated here, for it takes long\n".to_owned()
         } else {
-            summary::answer(&simulate_like(task, other)?, judge)
+            summary::answer(&simulate_like(task, variant)?, judge)
         };
-        text += &[what, ": ", &answer].concat();
+        text += &[description, ": ", &answer].concat();
     }
     Ok(text)
 }

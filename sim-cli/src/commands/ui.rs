@@ -15,23 +15,24 @@ use lbsim_web::api::Session;
 use crate::server::Server;
 use crate::terminal::{self, say};
 
-/// A browser has started after this time.
-const READ_MAX: Duration = Duration::from_secs(30);
+/// How long the redirect file is kept, which gives the browser time to start and read it.
+const REDIRECT_FILE_LIFETIME: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
 pub struct UiArgs {
-    /// The scenario to start with; nothing is written to it [default: a tour]
+    /// The scenario to open; the file is never modified [default: a guided tour]
     #[arg(value_name = "SCENARIO",
-          value_parser = PathBufValueParser::new().try_map(|named| find(named, &[SCENARIOS])))]
+          value_parser = PathBufValueParser::new().try_map(|path| find(path, &[SCENARIOS])))]
     file: Option<PathBuf>,
-    /// Print the address, and leave the browser alone
+    /// Print the address without opening a browser
     #[arg(long)]
     no_open: bool,
-    /// The port of the page, such as one that `ssh -L` forwards [default: any that is free]
+    /// The port to listen on, for example one that `ssh -L` forwards [default: any free port]
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     port: u16,
 }
 
+/// Runs `lbsim ui` until the process is interrupted.
 pub fn ui(args: &UiArgs) -> Result<ExitCode, CliError> {
     let opened = Session::new(args.file.as_deref())?;
     let server = Server::new(opened, args.port)?;
@@ -49,8 +50,11 @@ pub fn ui(args: &UiArgs) -> Result<ExitCode, CliError> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Opens the address in a browser. All users of a computer see the arguments of programs, so the browser gets the name of a file
-/// that only this user can read, for a while.
+/// Opens the address in a browser, by way of a temporary redirect file that only this user can
+/// read.
+///
+/// The address grants access to the page, and other users could see it in the browser's
+/// command-line arguments.
 fn open_page(address: &str) -> io::Result<()> {
     let mut file = tempfile::Builder::new()
         .prefix("lbsim-")
@@ -62,7 +66,7 @@ fn open_page(address: &str) -> io::Result<()> {
     )?;
     open::that_detached(file.path())?;
     thread::spawn(move || {
-        thread::sleep(READ_MAX);
+        thread::sleep(REDIRECT_FILE_LIFETIME);
         drop(file);
     });
     Ok(())

@@ -1,4 +1,4 @@
-//! `lbsim validate`: known results, simulated.
+//! `lbsim validate`: compares the simulator with known results and prints a table.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bench_harness::sweep::identity::digest;
+use bench_harness::digest::digest;
 use bench_harness::validate::execute::RunSettings;
 use bench_harness::validate::record::{Comparison, read, write};
 use bench_harness::validate::rule::{CONFIDENCE, CONFIDENCE_OF_ALL, Verdict, misses_allowed};
@@ -18,30 +18,32 @@ use rayon::prelude::*;
 
 use crate::terminal::{self, say, signals};
 
-/// Most requests of a case in its first measurement: a queue at load 0.95 needs 10^8 for a mean within 1 %.
-const EVENTS_MAX: f64 = 4e8;
-/// The same in the quick form, whose cases need far fewer.
-const EVENTS_MAX_QUICK: f64 = 2e7;
+/// The maximum number of requests in the first measurement of a case. A queue at 95% utilization
+/// needs 10^8 for a mean within 1%.
+const MAX_EVENTS: f64 = 4e8;
+/// The maximum number of requests per case with `--quick`, whose cases need far fewer.
+const MAX_EVENTS_QUICK: f64 = 2e7;
 
 #[derive(clap::Args)]
 pub struct ValidateArgs {
-    /// A few rows of each table, in less than a minute
+    /// Run only a few rows of each table, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
-    /// Only the table of this name, or the cases that contain this
+    /// Run only the table with this name, or the cases whose name contains this text
     #[arg(long, value_name = "PATTERN")]
     pub only: Option<String>,
-    /// Directory for validation.csv; the same command continues there after an interruption
+    /// Directory for validation.csv; the same command resumes after an interruption
     #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Another seed: another sample of every case
+    /// Seed; a different one gives an independent sample of every case
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// No progress, and of the table only what does not agree
+    /// Show no progress, and list only the targets that do not agree
     #[arg(short, long)]
     pub quiet: bool,
 }
 
+/// Runs `lbsim validate`. Exits with 1 if the simulator disagrees with the known results.
 pub fn validate(args: &ValidateArgs) -> Result<ExitCode, CliError> {
     let cases = cases(args.quick, args.only.as_deref());
     if cases.is_empty() {
@@ -52,28 +54,28 @@ pub fn validate(args: &ValidateArgs) -> Result<ExitCode, CliError> {
         return Err(format!("no case contains `{only}`; tables: {tables}").into());
     }
     let stop = Arc::default();
-    let ended = signals::catch(&stop)?;
+    let interruption = signals::catch(&stop)?;
     if let Some(results) = measure(args, &cases, &stop)? {
         return show(args, &results);
     }
     if args.out.is_some() {
         say("stopped: the same command continues from here");
     }
-    Err(ended())
+    Err(interruption())
 }
 
-/// The results of all cases, in their order. `None` if a signal stopped it.
+/// Runs the cases in parallel and returns their results in order, or `None` after a signal.
 fn measure(
     args: &ValidateArgs,
     cases: &[Case],
     stop: &AtomicBool,
 ) -> Result<Option<Vec<Comparison>>, CliError> {
-    let program = digest(&fs::read(std::env::current_exe()?)?);
-    let measured_by = format!("{} seed {} quick {}", &program[..12], args.seed, args.quick);
+    let binary = digest(&fs::read(std::env::current_exe()?)?);
+    let measured_by = format!("{} seed {} quick {}", &binary[..12], args.seed, args.quick);
     let events_max = if args.quick {
-        EVENTS_MAX_QUICK
+        MAX_EVENTS_QUICK
     } else {
-        EVENTS_MAX
+        MAX_EVENTS
     };
     let settings = RunSettings {
         seed: args.seed,
@@ -82,15 +84,15 @@ fn measure(
         measured_by: &measured_by,
     };
 
-    // Results of the same command that was interrupted.
+    // Reuse the results of an interrupted run of the same binary with the same options.
     args.out.as_ref().map_or(Ok(()), fs::create_dir_all)?;
     let file = args.out.as_ref().map(|out| out.join("validation.csv"));
     let old = file.as_ref().filter(|file| file.exists());
-    let mut known = old.map_or(Ok(Vec::new()), |file| read(file))?;
-    known.retain(|result| result.measured_by == measured_by);
+    let mut earlier = old.map_or(Ok(Vec::new()), |file| read(file))?;
+    earlier.retain(|result| result.measured_by == measured_by);
     let result = |target: &Target| {
-        let is_meant = |r: &&Comparison| r.case == target.case && r.metric == target.column;
-        known.iter().find(is_meant).cloned()
+        let is_match = |r: &&Comparison| r.case == target.case && r.metric == target.column;
+        earlier.iter().find(is_match).cloned()
     };
     let done: Vec<Option<Vec<Comparison>>> = cases
         .iter()
@@ -104,12 +106,12 @@ fn measure(
     };
     let style = ProgressStyle::with_template("{bar:30} {pos} of {len} cases, {eta} left  {msg}");
     bar.set_style(style.expect("a template"));
-    let left: Vec<usize> = (0..cases.len())
+    let pending: Vec<usize> = (0..cases.len())
         .filter(|&index| done[index].is_none())
         .collect();
-    bar.inc((cases.len() - left.len()) as u64);
+    bar.inc((cases.len() - pending.len()) as u64);
     let done = Mutex::new(done);
-    let one = |index: usize| -> Result<(), CliError> {
+    let run_case = |index: usize| -> Result<(), CliError> {
         bar.set_message(cases[index].name.clone());
         if let Some(results) = settings.run(&cases[index]) {
             let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,7 +122,7 @@ fn measure(
         }
         Ok(())
     };
-    left.into_par_iter().try_for_each(one)?;
+    pending.into_par_iter().try_for_each(run_case)?;
     bar.finish_and_clear();
     let done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
     Ok(done
@@ -129,12 +131,13 @@ fn measure(
         .map(|results| results.concat()))
 }
 
+/// Prints the table and the overall verdict, and returns the exit code.
 fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliError> {
     let shown = results
         .iter()
         .filter(|result| !args.quiet || result.verdict != Verdict::Pass);
     let rows = shown.map(|result| {
-        let off = format!("{:+.2} %", 100.0 * (result.simulated / result.theory - 1.0));
+        let deviation = format!("{:+.2} %", 100.0 * (result.simulated / result.theory - 1.0));
         let verdict = match result.verdict {
             Verdict::Pass => "pass",
             Verdict::Miss => "miss",
@@ -150,7 +153,7 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliErro
             if result.theory == 0.0 {
                 "-".to_owned()
             } else {
-                off
+                deviation
             },
             result.rule.clone(),
             format!(
@@ -174,7 +177,9 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliErro
         "rule",
         "verdict",
     ]);
-    let count = |is: fn(&Comparison) -> bool| results.iter().filter(|result| is(result)).count();
+    let count = |predicate: fn(&Comparison) -> bool| {
+        results.iter().filter(|result| predicate(result)).count()
+    };
     let (targets, passed) = (
         results.len(),
         count(|result| result.verdict == Verdict::Pass),

@@ -1,4 +1,6 @@
-//! Colours of answers on a terminal. The texts are made without them, as they also go into files and JSON.
+//! Adds color to terminal output by matching phrases in the finished text.
+//!
+//! The text is produced without color because it also goes into files and JSON.
 
 use clap::builder::styling::{AnsiColor, Style};
 
@@ -6,8 +8,8 @@ const BEST: Style = AnsiColor::Green.on_default();
 const WORSE: Style = AnsiColor::Yellow.on_default();
 const FAILED: Style = AnsiColor::BrightRed.on_default().bold();
 
-/// Words that say how something did. The first one in a clause counts.
-const WORDS: [(&str, Style); 7] = [
+/// The phrases that color a clause. If a clause contains several, the first in this list wins.
+const PHRASES: [(&str, Style); 7] = [
     ("FAIL  ", FAILED),
     ("worse: ", WORSE),
     (" run failed", FAILED),
@@ -17,16 +19,16 @@ const WORDS: [(&str, Style); 7] = [
     ("  best", BEST),
 ];
 
-/// Colours each clause that has one of the [`WORDS`], from what it is about to its end.
+/// Colors each clause that contains one of the [`PHRASES`]. Clauses end at `; ` or a line break.
 pub fn paint(text: &str) -> String {
     text.split_inclusive('\n')
         .flat_map(|line| line.split_inclusive("; "))
-        .map(clause)
+        .map(paint_clause)
         .collect()
 }
 
-/// Colours the first word of an error.
-pub fn failure(text: &str) -> String {
+/// Colors the word `error` at the start of an error message.
+pub fn paint_error(text: &str) -> String {
     let rest = text.strip_prefix("error: ");
     rest.map_or_else(
         || text.to_owned(),
@@ -34,11 +36,12 @@ pub fn failure(text: &str) -> String {
     )
 }
 
-fn clause(text: &str) -> String {
-    let found = WORDS
+/// Colors a clause from the last `: ` before its phrase, or else from its start, to its end.
+fn paint_clause(text: &str) -> String {
+    let matched = PHRASES
         .iter()
-        .find_map(|(word, style)| Some((text.find(word)?, style)));
-    let Some((at, style)) = found else {
+        .find_map(|(phrase, style)| Some((text.find(phrase)?, style)));
+    let Some((at, style)) = matched else {
         return text.to_owned();
     };
     let start = text[..at].rfind(": ").map_or(0, |colon| colon + 2);
@@ -56,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_have_colours() {
+    fn clauses_with_known_phrases_are_colored() {
         for (text, expected) in [
             (
                 "p99: a is best; worse: b (+1 %)\n",
@@ -79,12 +82,12 @@ mod tests {
                 "a failed server is noticed after 1 s",
             ),
         ] {
-            let colours = [BEST, WORSE, FAILED].map(|style| style.to_string());
-            let found = colours
+            let codes = [BEST, WORSE, FAILED].map(|style| style.to_string());
+            let marked = codes
                 .iter()
                 .fold(paint(text), |text, code| text.replace(code, "<"));
-            let found = found.replace(&format!("{BEST:#}"), ">");
-            assert_eq!(found, expected);
+            let marked = marked.replace(&format!("{BEST:#}"), ">");
+            assert_eq!(marked, expected);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! What commands print, the progress that they show, and the signals that end them.
+//! Terminal input and output for commands: text, progress displays and signals.
 
-mod colour; // best is green, worse yellow, failed red
-pub mod progress; // of simulations
-pub mod signals; // Ctrl-C
+mod colour;
+pub mod progress;
+pub mod signals;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -12,20 +12,20 @@ use std::process::ExitCode;
 use anstream::{AutoStream, ColorChoice};
 use lbsim_render::error::CliError;
 
-/// Writes a line to standard error. A message that cannot be written ends no command. Colours are removed unless it is a
-/// terminal that has them.
+/// Writes a line to standard error, and ignores write errors. Color codes are removed unless the
+/// terminal supports them.
 pub fn say(line: impl Display) {
     let _ = writeln!(anstream::stderr(), "{line}");
 }
 
-/// Says why a command ends early.
+/// Prints a failure to standard error and returns its exit code.
 pub fn tell(CliError { code, text }: CliError) -> ExitCode {
-    let _ = write!(anstream::stderr(), "{}", colour::failure(&text));
+    let _ = write!(anstream::stderr(), "{}", colour::paint_error(&text));
     ExitCode::from(code)
 }
 
-/// Writes `text` to standard output, with colours if that is a terminal that has them. It is no error if the reader
-/// closes the pipe early.
+/// Writes `text` to standard output, in color if the terminal supports it. A pipe that the reader
+/// has closed is not an error.
 pub fn write(text: &str) -> Result<(), String> {
     let mut stdout = io::stdout().lock();
     let is_plain = AutoStream::choice(&stdout) == ColorChoice::Never;
@@ -45,6 +45,7 @@ pub fn write(text: &str) -> Result<(), String> {
     }
 }
 
+/// Writes the final output of a command and returns the exit code for success.
 pub fn print(text: &str) -> Result<ExitCode, CliError> {
     write(text)
         .map(|()| ExitCode::SUCCESS)

@@ -1,8 +1,9 @@
-//! The progress of simulations on standard error: a bar in a terminal, a few lines in logs and notebooks.
+//! Shows the progress of simulations on standard error: a bar in a terminal, or occasional lines in
+//! logs and notebooks.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "progress is about real time, results are not"
+    reason = "progress is measured in wall-clock time and affects no result"
 )]
 
 use std::io::{self, IsTerminal as _};
@@ -17,14 +18,14 @@ use bench_harness::execute::Progress;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use lbsim_render::format::number;
 
-/// Shorter work shows nothing.
-const SHOWN_AFTER: Duration = Duration::from_millis(700);
-/// Shorter work leaves no line where there is no terminal, and longer work one each tenth.
-const LINES_AFTER: Duration = Duration::from_secs(10);
-/// Steps of the bar.
+/// The bar appears only after this time, so that short commands show none.
+const BAR_DELAY: Duration = Duration::from_millis(700);
+/// Without a terminal, progress lines start after this time. One is printed per 10% of the work.
+const LINE_DELAY: Duration = Duration::from_secs(10);
+/// The resolution of the bar.
 const STEPS: u64 = 10_000;
 
-/// Does `work`, and shows its progress unless `quiet`.
+/// Runs `work` and shows a progress bar, unless `quiet` is set.
 pub fn while_running<T: Send>(
     progress: &Progress,
     quiet: bool,
@@ -33,33 +34,39 @@ pub fn while_running<T: Send>(
     if quiet {
         work()
     } else {
-        beside(work, |ended| show(progress, ended))
+        with_display(work, |ended| show_bar(progress, ended))
     }
 }
 
-/// The same for a step of a search. Nobody knows how many follow, so it counts the runs of all steps.
+/// Runs `work` as one step of a search. The number of steps is unknown, so this shows a count of
+/// the runs of all steps so far instead of a bar.
 pub fn while_searching<T: Send>(progress: &Progress, work: impl FnOnce() -> T + Send) -> T {
+    // The runs of the earlier steps, and the time of the last progress line.
     static SEARCH: LazyLock<Mutex<(u64, Instant)>> =
         LazyLock::new(|| Mutex::new((0, Instant::now())));
-    beside(work, |ended| {
-        let (earlier, told) = &mut *SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
+    with_display(work, |ended| {
+        let (earlier_runs, last_line) = &mut *SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
         let spinner = ProgressBar::new_spinner();
         while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
-            let message = format!("{} runs so far", *earlier + progress.finished.load(Relaxed));
-            if told.elapsed() >= LINES_AFTER && spinner.is_hidden() {
-                *told = Instant::now();
+            let message = format!(
+                "{} runs so far",
+                *earlier_runs + progress.finished.load(Relaxed)
+            );
+            if last_line.elapsed() >= LINE_DELAY && spinner.is_hidden() {
+                *last_line = Instant::now();
                 anstream::eprintln!("{message}");
             }
             spinner.set_message(message);
         }
-        *earlier += progress.finished.load(Relaxed);
+        *earlier_runs += progress.finished.load(Relaxed);
         spinner.finish_and_clear();
     })
 }
 
-fn beside<T: Send>(work: impl FnOnce() -> T + Send, show: impl FnOnce(&Receiver<()>)) -> T {
+/// Runs `work` on a new thread and `show` on this one. The channel disconnects when `work` ends.
+fn with_display<T: Send>(work: impl FnOnce() -> T + Send, show: impl FnOnce(&Receiver<()>)) -> T {
     thread::scope(|scope| {
-        // It is dropped when the work ends, after a panic too.
+        // The sender is dropped when the work ends, even if it panics.
         let (running, ended) = mpsc::channel();
         let work = scope.spawn(move || {
             let _running = running;
@@ -70,7 +77,8 @@ fn beside<T: Send>(work: impl FnOnce() -> T + Send, show: impl FnOnce(&Receiver<
     })
 }
 
-fn show(progress: &Progress, ended: &Receiver<()>) {
+/// Updates the progress bar until `ended` disconnects.
+fn show_bar(progress: &Progress, ended: &Receiver<()>) {
     let bar = ProgressBar::with_draw_target(Some(STEPS), ProgressDrawTarget::hidden());
     let style = ProgressStyle::with_template("{bar:30} {percent}%  {msg}");
     bar.set_style(style.expect("a template"));
@@ -78,14 +86,14 @@ fn show(progress: &Progress, ended: &Receiver<()>) {
     let mut tenths = 0;
     while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
         let elapsed = started.elapsed();
-        if bar.is_hidden() && elapsed >= SHOWN_AFTER {
+        if bar.is_hidden() && elapsed >= BAR_DELAY {
             // This target draws nothing unless standard error is a terminal.
             bar.set_draw_target(ProgressDrawTarget::stderr());
         }
-        let share = progress.share();
-        bar.set_position((share * STEPS as f64) as u64);
-        let left_s = if share > 0.0 {
-            elapsed.as_secs_f64() * (1.0 / share - 1.0)
+        let fraction = progress.share();
+        bar.set_position((fraction * STEPS as f64) as u64);
+        let remaining_s = if fraction > 0.0 {
+            elapsed.as_secs_f64() * (1.0 / fraction - 1.0)
         } else {
             f64::NAN
         };
@@ -96,12 +104,14 @@ fn show(progress: &Progress, ended: &Receiver<()>) {
             &progress.failed,
         ]
         .map(|count| count.load(Relaxed));
-        let left = number::span(left_s);
-        let message =
-            format!("runs {finished} of {runs}, {running} running, {failed} failed; {left} left");
-        if elapsed >= LINES_AFTER && share * 10.0 >= tenths as f64 && !io::stderr().is_terminal() {
-            tenths = (share * 10.0) as u64 + 1;
-            anstream::eprintln!("{:.0}%  {message}", share * 100.0);
+        let remaining = number::span(remaining_s);
+        let message = format!(
+            "runs {finished} of {runs}, {running} running, {failed} failed; {remaining} left"
+        );
+        if elapsed >= LINE_DELAY && fraction * 10.0 >= tenths as f64 && !io::stderr().is_terminal()
+        {
+            tenths = (fraction * 10.0) as u64 + 1;
+            anstream::eprintln!("{:.0}%  {message}", fraction * 100.0);
         }
         bar.set_message(message);
     }

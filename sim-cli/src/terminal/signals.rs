@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM as flags that workers look at.
+//! Turns Ctrl-C and SIGTERM into a stop flag that workers poll.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -10,22 +10,27 @@ use signal_hook::{
     flag, low_level,
 };
 
-/// Ended by Ctrl-C: 128 and the number of the signal.
+/// The exit code after Ctrl-C: by convention, 128 plus the number of SIGINT.
 const EXIT_INTERRUPTED: u8 = 130;
 
-/// What notes the first signal, so that the second one forces an end.
-static FORCING: OnceLock<Vec<SigId>> = OnceLock::new();
+/// The handlers that record the first signal, so that a second one terminates the process.
+static FORCE_EXIT_HANDLERS: OnceLock<Vec<SigId>> = OnceLock::new();
 
-/// From now on the first Ctrl-C or SIGTERM sets `stop`, and the second one forces an end. Returns how a command fails that a
-/// signal has ended.
+/// Installs handlers so that the first Ctrl-C or SIGTERM sets `stop` and the second one terminates
+/// the process.
+///
+/// Returns a function that builds the failure, with the exit code for the signal that arrived.
 pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
-    FORCING.get_or_init(|| {
-        let has_come = Arc::new(AtomicBool::new(false));
-        let note = |signal| {
-            flag::register_conditional_default(signal, Arc::clone(&has_come)).ok()?;
-            flag::register(signal, Arc::clone(&has_come)).ok()
+    FORCE_EXIT_HANDLERS.get_or_init(|| {
+        let was_signaled = Arc::new(AtomicBool::new(false));
+        let register_force_exit = |signal| {
+            flag::register_conditional_default(signal, Arc::clone(&was_signaled)).ok()?;
+            flag::register(signal, Arc::clone(&was_signaled)).ok()
         };
-        [SIGINT, SIGTERM].into_iter().filter_map(note).collect()
+        [SIGINT, SIGTERM]
+            .into_iter()
+            .filter_map(register_force_exit)
+            .collect()
     });
     let code = Arc::new(AtomicUsize::new(EXIT_TEMPORARY.into()));
     for (signal, exit_code) in [(SIGINT, EXIT_INTERRUPTED), (SIGTERM, EXIT_TEMPORARY)] {
@@ -38,11 +43,12 @@ pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
     })
 }
 
-/// The same without force: other programs would go on running.
+/// Installs handlers that set `stop` on Ctrl-C or SIGTERM but never terminate the process. Use it
+/// while child processes run, which would otherwise be left behind.
 pub fn catch_all(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
-    let ended = catch(stop)?;
-    for id in FORCING.get().into_iter().flatten() {
+    let interruption = catch(stop)?;
+    for id in FORCE_EXIT_HANDLERS.get().into_iter().flatten() {
         low_level::unregister(*id);
     }
-    Ok(ended)
+    Ok(interruption)
 }

@@ -155,7 +155,7 @@ fn results_that_contradict_each_other_are_refused() {
         .expect("a run");
     let value = format!("{{{}", value.trim_end_matches(']'));
     let sum = other.split('"').nth(3).expect("a checksum");
-    let right = bench_harness::sweep::identity::digest(value.as_bytes());
+    let right = bench_harness::digest::digest(value.as_bytes());
     fs::write(path, other.replacen(sum, &right, 1)).expect("written");
     let name = path.file_name().expect("a name").display();
     room.refuses("compare a b", &format!("`b/journal/{name}`"));

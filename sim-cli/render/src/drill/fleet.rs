@@ -1,6 +1,6 @@
 //! A fleet under accidents, with its load balancer as it is and with changes of its configuration.
 
-use bench_harness::sweep::plan::Checked;
+use bench_harness::error::Checked;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{
     ACCIDENTS, Accident, Arrivals, ConfigError, DrillConfig, FOR_ALL, FRONT, FaultKind,

@@ -1,4 +1,4 @@
-//! `lbsim run --log`: a line for each request, as the load balancers would write it.
+//! `lbsim run --log`: writes a CSV access log with one line per simulated request.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -12,14 +12,15 @@ use sim_core::model::result::{LoggedRequest, Outcome};
 
 use crate::input::Given;
 
+/// The first line of the log.
 pub const HEADER: &str = "start_s,took_ms,waited_ms,status,server,balancer,key";
 
-/// Simulates the first policy once more, and writes the requests in order of their ends. Requests that are in flight at the
-/// end of the run are in no log.
-pub fn write(path: &Path, scenario: &Scenario, given: &Given) -> Result<(), StoreError> {
+/// Simulates the first replication of the first policy again, and logs its requests in the order in
+/// which they end. Requests that are still in flight at the end of the run are omitted.
+pub fn write(path: &Path, scenario: &Scenario, input: &Given) -> Result<(), StoreError> {
     write_whole(path, |log| {
         let trace = match &scenario.workload.arrivals {
-            Arrivals::Trace(trace) => Some(given.trace(trace)),
+            Arrivals::Trace(trace) => Some(input.trace(trace)),
             _ => None,
         };
         let trace = trace.transpose().map_err(io::Error::other)?;
@@ -30,19 +31,19 @@ pub fn write(path: &Path, scenario: &Scenario, given: &Given) -> Result<(), Stor
         };
         let mut simulation = Simulation::new(scenario, 0, 0, options).map_err(io::Error::other)?;
         writeln!(log, "{HEADER}")?;
-        let mut goes_on = true;
-        while goes_on {
-            goes_on = simulation.advance().map_err(io::Error::other)?;
+        let mut is_running = true;
+        while is_running {
+            is_running = simulation.advance().map_err(io::Error::other)?;
             simulation
                 .take_log()
                 .iter()
-                .try_for_each(|request| line(log, request))?;
+                .try_for_each(|request| write_line(log, request))?;
         }
         Ok(())
     })
 }
 
-fn line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
+fn write_line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
     let LoggedRequest {
         end_ns,
         node,
@@ -63,9 +64,9 @@ fn line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
         Outcome::TimedOut => 504,
     };
     let (start_s, start_ns) = (arrived_ns / 1_000_000_000, arrived_ns % 1_000_000_000);
-    let took = ms(end_ns - arrived_ns);
+    let latency = ms(end_ns - arrived_ns);
     writeln!(
         log,
-        "{start_s}.{start_ns:09},{took},{waited},{status},{server},{node},{key:x}"
+        "{start_s}.{start_ns:09},{latency},{waited},{status},{server},{node},{key:x}"
     )
 }

@@ -1,4 +1,4 @@
-//! Arguments of `lbsim sweep`.
+//! The arguments of `lbsim sweep`.
 
 use std::path::PathBuf;
 
@@ -11,38 +11,39 @@ use lbsim_analysis::scenario::{Overrides, find, parse_override};
 pub struct SweepArgs {
     /// The sweep: a file, one of `lbsim list samples`, or - for standard input
     #[arg(value_name = "SWEEP",
-          value_parser = PathBufValueParser::new().try_map(|named| find(named, &[SWEEPS])))]
+          value_parser = PathBufValueParser::new().try_map(|path| find(path, &[SWEEPS])))]
     pub file: PathBuf,
-    /// Replace a value in every point: duration=5s, servers.0.capacity=8
+    /// Override a scenario key in every point: duration=5s, servers.0.capacity=8
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub set: Vec<(String, String)>,
-    /// Seed, instead of the sweep's
+    /// Override the seed of the sweep
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Replications, instead of the sweep's
+    /// Override the number of replications
     #[arg(long, value_name = "R")]
     pub replications: Option<u32>,
-    /// Folder for the results; the same command goes on where it was stopped [default: out/NAME]
+    /// Directory for the results; the same command resumes after an interruption [default:
+    /// out/NAME]
     #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Make only the runs of one shard of N, counted from 0; afterwards the command without it writes the tables
+    /// Run only shard I of N, counted from 0; afterwards, run without --shard to write the tables
     #[arg(long, value_name = "I/N", value_parser = parse_shard, conflicts_with = "html")]
     pub shard: Option<Shard>,
-    /// Runs that go on at once; results do not depend on it [default: all cores]
+    /// Number of concurrent runs; it does not change the results [default: all cores]
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub jobs: Option<u32>,
-    /// File for a report: the results as a page that a browser shows without lbsim
+    /// Write the results as a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
     /// Print one JSON object and nothing else
     #[arg(long)]
     pub json: bool,
-    /// No progress, no tables
+    /// Print no progress and no tables
     #[arg(short, long)]
     pub quiet: bool,
 }
 
-/// Those of `--set`, then `--seed` and `--replications`.
+/// Combines `--set`, `--seed` and `--replications` into one list of overrides. Later ones win.
 pub fn overrides(
     set: &Overrides,
     seed: Option<u64>,

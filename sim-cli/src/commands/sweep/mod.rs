@@ -1,7 +1,7 @@
 //! `lbsim sweep`: simulates a sweep, or a shard of it.
 
-pub mod args; // the command line
-mod summary; // the end of a sweep, for people and programs
+pub mod args;
+mod summary;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -14,13 +14,26 @@ use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::scenario::read;
 use lbsim_render::error::CliError;
 use lbsim_render::html;
-use serde_json::{Map, json};
+use serde::Serialize;
 use sim_core::config::TraceConfig;
 
 use self::args::SweepArgs;
 use crate::simulate::{failed, planned_sweep, simulate};
 use crate::terminal::{self, say};
 
+/// The output of `lbsim sweep --shard I/N --json`.
+#[derive(Serialize)]
+struct ShardSummary {
+    shard: u32,
+    shards: u32,
+    runs: usize,
+    /// The number of runs that had finished before this command started.
+    reused: u64,
+    failed: usize,
+    peak_memory_bytes: Option<u64>,
+}
+
+/// Runs `lbsim sweep`. Exits with 1 if any run failed.
 pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
     let SweepArgs {
         file, json, quiet, ..
@@ -48,7 +61,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
     let failures = runs.failures(&plan).count();
     let text = if shard == Shard::WHOLE {
         let results = runs.results(&plan);
-        folder::write(&out, &results, &runs, Map::new()).map_err(failed)?;
+        folder::write(&out, &results, &runs, ()).map_err(failed)?;
         if let Some(html) = &args.html {
             html::write(
                 html,
@@ -66,18 +79,19 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
         }
     } else {
         let Shard { index, count } = shard;
-        let (known, reused) = (runs.known.len(), runs.reused);
+        let (finished, reused) = (runs.known.len(), runs.reused);
         match (json, quiet) {
-            (true, _) => {
-                let object = json!({
-                    "shard": index, "shards": count, "runs": known, "reused": reused,
-                    "failed": failures, "peak_memory_bytes": memory::peak_bytes(),
-                });
-                format!("{object}\n")
-            }
+            (true, _) => bench_harness::json::to_line(&ShardSummary {
+                shard: index,
+                shards: count,
+                runs: finished,
+                reused,
+                failed: failures,
+                peak_memory_bytes: memory::peak_bytes(),
+            }),
             (_, true) => String::new(),
             _ => format!(
-                "shard {index}/{count} is done: {known} runs, {reused} of them finished earlier, {failures} failed\n\
+                "shard {index}/{count} is done: {finished} runs, {reused} of them finished earlier, {failures} failed\n\
                  when all shards are done, the same command without --shard writes the tables\n"
             ),
         }

@@ -1,45 +1,72 @@
-//! The end of a sweep on the terminal, and as JSON.
+//! Formats the results of a finished sweep as a table for the terminal, or as JSON.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use bench_harness::json::point_json;
+use bench_harness::json::{PointSummary, to_line};
 use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
 use comfy_table::Table;
 use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare, comparison_key};
 use lbsim_render::format::{metrics, number, table};
 use lbsim_render::text::comparison;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 use sim_core::report::MetricId;
 use sim_core::report::{Metric, Point, Results};
 
 use crate::terminal::say;
 
-/// Longest value of an axis in a table [bytes].
-const CELL_MAX: usize = 30;
-/// Most points shown on the terminal; the others are in the files.
-const ROWS_MAX: usize = 48;
-/// Most settings whose best policy is named.
-const SETTINGS_MAX: usize = 12;
-/// Metrics shown unless the sweep file names its own, before those that are about the scenario.
-const DEFAULT: [MetricId; 3] = [
+/// An axis value that is longer than this, in bytes, is replaced by a number and a legend.
+const MAX_CELL_BYTES: usize = 30;
+/// The maximum number of points in the table. The CSV files have all of them.
+const MAX_ROWS: usize = 48;
+/// The maximum number of settings for which the best policy is named.
+const MAX_SETTINGS: usize = 12;
+/// The metrics that are shown first if the sweep file names none.
+const DEFAULT_METRICS: [MetricId; 3] = [
     MetricId::LatencyMsP99,
     MetricId::SuccessRate,
     MetricId::LatencyMsMean,
 ];
-/// Widest table where no terminal says how much room there is [characters].
-const WIDTH: usize = 120;
-const FAILURES_MAX: usize = 5;
+/// The maximum width of the table, in characters, if the output is not a terminal.
+const DEFAULT_WIDTH: usize = 120;
+/// The maximum number of failed runs that are listed.
+const MAX_FAILURES: usize = 5;
 
+/// The output of `lbsim sweep --json`.
+#[derive(Serialize)]
+struct SweepSummary<'a> {
+    name: &'a str,
+    /// The results directory.
+    out: String,
+    runs: usize,
+    failed: usize,
+    points: Vec<SweepPoint<'a>>,
+}
+
+/// One point of a [`SweepSummary`].
+#[derive(Serialize)]
+struct SweepPoint<'a> {
+    point: usize,
+    /// The value of each axis, by its key.
+    axes: BTreeMap<&'a String, &'a String>,
+    policy: &'a str,
+    replications: usize,
+    failed: usize,
+    #[serde(flatten)]
+    summary: PointSummary,
+}
+
+/// Prints the errors of the first few failed runs to standard error.
 pub fn print_failures(plan: &Plan, runs: &Runs) {
-    for (point, replication, error) in runs.failures(plan).take(FAILURES_MAX) {
+    for (point, replication, error) in runs.failures(plan).take(MAX_FAILURES) {
         let point = plan.describe(point);
         say(format_args!(
             "failed: {point}, replication {replication}: {error}"
         ));
     }
-    let more = runs.failures(plan).count().saturating_sub(FAILURES_MAX);
+    let more = runs.failures(plan).count().saturating_sub(MAX_FAILURES);
     if more > 0 {
         say(format_args!(
             "failed: {more} more; column `error` of runs.csv has them all"
@@ -47,20 +74,25 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
     }
 }
 
-/// The metrics to show: those that the file names, in its order.
+/// Returns the metrics to show: those that the sweep file names, or else the defaults followed by
+/// those for the features that the scenario uses.
 fn metrics(results: &Results) -> Vec<&'static Metric> {
     if !results.metrics.is_empty() {
         return results.metrics.clone();
     }
-    let about = results
+    let feature_metrics = results
         .points
         .iter()
         .take(1)
         .flat_map(|p| metrics::of_features(&p.scenario));
-    DEFAULT.iter().map(|id| id.metric()).chain(about).collect()
+    DEFAULT_METRICS
+        .iter()
+        .map(|id| id.metric())
+        .chain(feature_metrics)
+        .collect()
 }
 
-/// A value of an axis as the table shows it: its number if it is long.
+/// Formats an axis value for the table. A long value becomes its number, such as `#2`.
 fn cell(plan: &Plan, key: &str, text: &str) -> String {
     let number = plan
         .file
@@ -69,13 +101,13 @@ fn cell(plan: &Plan, key: &str, text: &str) -> String {
         .and_then(|axis| {
             axis.texts
                 .iter()
-                .position(|known| known == text)
-                .filter(|_| text.len() > CELL_MAX)
+                .position(|value| value == text)
+                .filter(|_| text.len() > MAX_CELL_BYTES)
         });
     number.map_or_else(|| text.to_owned(), |number| format!("#{}", number + 1))
 }
 
-/// What the numbers in place of long values stand for.
+/// Lists the long axis values that the table shows as numbers.
 fn legend(plan: &Plan) -> String {
     let long = plan
         .file
@@ -84,26 +116,28 @@ fn legend(plan: &Plan) -> String {
         .flat_map(|axis| {
             let texts = (1..)
                 .zip(&axis.texts)
-                .filter(|(_, text)| text.len() > CELL_MAX);
+                .filter(|(_, text)| text.len() > MAX_CELL_BYTES);
             texts.map(|(number, text)| format!("{} #{number}: {text}\n", axis.key))
         });
     long.collect::<Vec<_>>().concat()
 }
 
-/// A table of the first points, where the files are, and which policy is best.
+/// Formats the summary: a table of the first points, the best policy, and the results directory.
 pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
     let metrics = metrics(results);
-    let narrower = (1..=metrics.len()).rev();
-    let narrower = narrower.map(|count| (count, points(results, plan, &metrics[..count])));
+    // Drop metrics from the right until the table fits.
+    let candidates = (1..=metrics.len()).rev();
+    let candidates =
+        candidates.map(|count| (count, points_table(results, plan, &metrics[..count])));
     let width = |table: &Table| {
         table
             .lines()
             .map(|line| line.trim_end().chars().count())
             .max()
     };
-    let mut fitting = narrower.filter(|(count, table)| {
-        let room = table.width().map_or(WIDTH, usize::from);
-        *count == 1 || width(table).is_none_or(|width| width <= room)
+    let mut fitting = candidates.filter(|(count, table)| {
+        let max_width = table.width().map_or(DEFAULT_WIDTH, usize::from);
+        *count == 1 || width(table).is_none_or(|width| width <= max_width)
     });
     let (count, table) = fitting.next().expect("a metric");
     let (total, runs) = (results.points.len(), results.runs().count());
@@ -116,18 +150,18 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
         table.trim_fmt(),
     );
     text += &legend(plan);
-    if total > ROWS_MAX {
-        let _ = writeln!(text, "... and {} more in points.csv", total - ROWS_MAX);
+    if total > MAX_ROWS {
+        let _ = writeln!(text, "... and {} more in points.csv", total - MAX_ROWS);
     }
     if count < metrics.len() {
-        let left_out = metrics[count..]
+        let omitted = metrics[count..]
             .iter()
             .map(|metric| metric.name)
             .collect::<Vec<_>>();
         let _ = writeln!(
             text,
             "no room here, but in points.csv: {}",
-            left_out.join(", ")
+            omitted.join(", ")
         );
     }
     let failed = results.failed();
@@ -143,29 +177,30 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
         by,
         RankingMetric::for_results(results, &results.metrics),
     ) {
-        let _ = write!(text, "\n{}", comparison::summary(&best, SETTINGS_MAX));
+        let _ = write!(text, "\n{}", comparison::summary(&best, MAX_SETTINGS));
     }
     let out = out.display();
     text + &format!("\nfiles are in {out}; more on who wins where: lbsim compare {out}\n")
 }
 
-fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
-    // Axes with more than one value.
+/// Builds the table of the first points.
+fn points_table(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
+    // Only axes with more than one value get a column.
     let varied = |axis: &usize| {
         plan.file
             .keys()
             .any(|key| key.key == results.axes[*axis] && key.values.len() > 1)
     };
     let axes: Vec<usize> = (0..results.axes.len()).filter(varied).collect();
-    let rows = results.points.iter().take(ROWS_MAX).map(|point| {
+    let rows = results.points.iter().take(MAX_ROWS).map(|point| {
         let row = axes
             .iter()
             .map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
-        let figures = metrics
+        let estimates = metrics
             .iter()
             .map(|m| number::if_known(point.estimate(*m), m.unit));
         row.chain([point.policy.clone()])
-            .chain(figures)
+            .chain(estimates)
             .chain([remark(point)])
     });
     let mut table = table(rows, axes.len() + 1..axes.len() + 1 + metrics.len());
@@ -181,32 +216,31 @@ fn points(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
     table
 }
 
-/// One JSON object on a line of its own.
+/// Formats the results as one line of JSON.
 pub fn json(results: &Results, out: &Path) -> String {
-    let asked = results.reported();
-    let point = |(number, point): (usize, &Point)| {
-        let axes = results
-            .axes
-            .iter()
-            .cloned()
-            .zip(point.values.iter().cloned().map(Value::from));
-        let mut object = point_json(point, &asked);
-        object["point"] = number.into();
-        object["axes"] = axes.collect::<Map<String, Value>>().into();
-        object["policy"] = point.policy.as_str().into();
-        object["replications"] = point.runs.len().into();
-        object["failed"] = point.failed().into();
-        object
-    };
-    let object = json!({
-        "name": results.name, "out": out.display().to_string(),
-        "runs": results.runs().count(),
-        "failed": results.failed(),
-        "points": results.points.iter().enumerate().map(point).collect::<Vec<Value>>(),
-    });
-    format!("{object}\n")
+    let metrics = results.reported();
+    let points = results
+        .points
+        .iter()
+        .enumerate()
+        .map(|(index, point)| SweepPoint {
+            point: index,
+            axes: results.axes.iter().zip(&point.values).collect(),
+            policy: &point.policy,
+            replications: point.runs.len(),
+            failed: point.failed(),
+            summary: PointSummary::new(point, &metrics),
+        });
+    to_line(&SweepSummary {
+        name: &results.name,
+        out: out.display().to_string(),
+        runs: results.runs().count(),
+        failed: results.failed(),
+        points: points.collect(),
+    })
 }
 
+/// Returns the last cell of a row: the number of failed runs, and the status unless it is stable.
 fn remark(point: &Point) -> String {
     let status = point.status();
     let status = if status == "stable" { "" } else { &status };

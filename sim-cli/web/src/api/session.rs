@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use bench_harness::error::Checked;
 use bench_harness::files::{self, SCENARIOS};
 use bench_harness::film;
-use bench_harness::sweep::plan::{Checked, Plan};
+use bench_harness::sweep::plan::Plan;
 use lbsim_import::trace::Traces;
 use serde_json::{Value, json};
 use sim_core::config::{Arrivals, ConfigError, PolicyConfig, Scenario, TraceConfig};

@@ -1,0 +1,41 @@
+//! Content digests, which serve as the IDs of runs and as checksums in journals.
+
+use std::io::{self, Read};
+use std::path::Path;
+
+use sha2::{Digest as _, Sha256};
+
+use crate::files;
+
+/// Returns the first 128 bits of the SHA-256 digest of `bytes`, as 32 hexadecimal digits.
+pub fn digest(bytes: &[u8]) -> String {
+    to_hex(Sha256::new_with_prefix(bytes))
+}
+
+/// Returns the [`digest`] of a file without loading all of it into memory.
+pub fn file_digest(path: &Path) -> io::Result<String> {
+    let mut file = files::open(path)?;
+    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 1 << 16]);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(to_hex(hasher)),
+            length => hasher.update(&buffer[..length]),
+        }
+    }
+}
+
+fn to_hex(hasher: Sha256) -> String {
+    let bytes = hasher.finalize()[..16].try_into().expect("16 bytes");
+    format!("{:032x}", u128::from_be_bytes(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_is_the_start_of_sha_256() {
+        // The expected value is from `printf abc | sha256sum`.
+        assert_eq!(digest(b"abc"), "ba7816bf8f01cfea414140de5dae2223");
+    }
+}
