@@ -101,7 +101,7 @@ pub struct Job {
 
 impl Progress {
     /// Returns the fraction of the estimated work that is done.
-    pub fn fraction(&self) -> f64 {
+    pub fn fraction_done(&self) -> f64 {
         self.done_ns.load(Relaxed) as f64 / self.cost_ns.load(Relaxed).max(1) as f64
     }
 }

@@ -61,7 +61,7 @@ struct Tier {
 /// Servers with consecutive IDs that belong to the same server group.
 #[derive(Serialize)]
 struct Group {
-    name: String,
+    name: Option<String>,
     /// The ID of the first server.
     first: u32,
     count: usize,

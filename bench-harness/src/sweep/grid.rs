@@ -163,7 +163,7 @@ impl SweepFile {
                     .filter(|(key, _)| *key != POLICY);
                 let all = axes
                     .chain([(POLICY, &*point.label)])
-                    .filter(|(key, _)| names(key).is_some());
+                    .filter(|(key, _)| condition_on(key).is_some());
                 all.map(|(key, text)| format!("{key} = {text}"))
                     .collect::<Vec<_>>()
                     .join(" and ")

@@ -10,6 +10,7 @@ use bench_harness::simulate::Task;
 use bench_harness::{files, folder};
 use lbsim_analysis::assertions;
 use lbsim_analysis::comparison::RankingMetric;
+use lbsim_import::trace::SkippedLines;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::metrics;
 use lbsim_render::html;
@@ -70,7 +71,7 @@ struct ManifestExtras<'a> {
     /// The first lines of the summary, which name the best policy.
     answer: &'a str,
     notes: String,
-    traces: &'a [lbsim_import::trace::SkippedLines],
+    traces: &'a [SkippedLines],
 }
 
 /// Runs `lbsim run`. Exits with 1 if an expectation of the scenario fails.
@@ -121,13 +122,12 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         compare_fault_variants(&task, judge)?
     };
     if let Some(out) = out {
-        let about = [
-            ("answer", answer.as_str().into()),
-            ("notes", summary::notes(&results, &skipped).into()),
-            ("traces", json!(skipped)),
-        ];
-        let about = about.map(|(key, value)| (key.to_owned(), value));
-        folder::write(out, &results, &runs, Map::from_iter(about)).map_err(failed)?;
+        let extras = ManifestExtras {
+            answer: &answer,
+            notes: summary::notes(&results, &skipped),
+            traces: &skipped,
+        };
+        folder::write(out, &results, &runs, extras).map_err(failed)?;
     }
     if let Some(html) = html {
         let notes = summary::notes(&results, &skipped) + &variants;

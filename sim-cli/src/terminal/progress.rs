@@ -90,7 +90,7 @@ fn show_bar(progress: &Progress, ended: &Receiver<()>) {
             // This target draws nothing unless standard error is a terminal.
             bar.set_draw_target(ProgressDrawTarget::stderr());
         }
-        let fraction = progress.share();
+        let fraction = progress.fraction_done();
         bar.set_position((fraction * STEPS as f64) as u64);
         let remaining_s = if fraction > 0.0 {
             elapsed.as_secs_f64() * (1.0 / fraction - 1.0)
