@@ -47,6 +47,17 @@ pub struct Runs {
     pub foreign: Vec<PathBuf>,
 }
 
+/// A run that ended with an error.
+#[derive(Clone, Copy, Debug)]
+pub struct FailedRun<'a> {
+    /// The first point that needs the run.
+    pub point: &'a PlannedPoint,
+    /// The number of the replication, from 0.
+    pub replication: u32,
+    /// The error message.
+    pub error: &'a str,
+}
+
 /// The cost of executing runs. It is reported in the manifest and affects no result.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Effort {
@@ -235,15 +246,16 @@ impl Runs {
         Ok(Arc::new(warmup.applied_to(&spec.scenario)))
     }
 
-    /// Returns each failed run as the first point that needs it, its replication and its error.
-    pub fn failures<'r>(
-        &'r self,
-        plan: &'r Plan,
-    ) -> impl Iterator<Item = (&'r PlannedPoint, u32, &'r str)> {
+    /// Returns the runs that ended with an error.
+    pub fn failures<'r>(&'r self, plan: &'r Plan) -> impl Iterator<Item = FailedRun<'r>> {
         self.known.iter().filter_map(|(id, run)| {
             let point = &plan.points[plan.subjects[id.spec as usize].point];
             let error = run.outcome.as_ref().err()?;
-            Some((point, id.replication, error.as_str()))
+            Some(FailedRun {
+                point,
+                replication: id.replication,
+                error,
+            })
         })
     }
 

@@ -30,13 +30,13 @@ pub fn failed(error: StoreError) -> CliError {
 
 /// Plans a sweep file, and formats its errors for the terminal.
 pub fn planned_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, CliError> {
-    parse_sweep(file, text, overrides).map_err(
-        |PlanErrors {
-             base_path,
-             base,
-             errors,
-         }| { errors::failure((&base_path, &base), (file, text), &errors) },
-    )
+    parse_sweep(file, text, overrides).map_err(|invalid| {
+        errors::failure(
+            (&invalid.base_path, &invalid.base),
+            (file, text),
+            &invalid.errors,
+        )
+    })
 }
 
 /// Plans the sweep file at `file`, whose content is `text`. If it is in fact a scenario file, the

@@ -57,7 +57,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn new_blocks(seed: u32, rate_per_s: f64, service_ms: f64, end_ns: Nanos) -> Self {
+    fn new(seed: u32, rate_per_s: f64, service_ms: f64, end_ns: Nanos) -> Self {
         let mut state = [19_650_218_u32; 624];
         let mixed = |before: u32, factor: u32| (before ^ (before >> 30)).wrapping_mul(factor);
         for i in 1..624 {
@@ -145,7 +145,7 @@ struct PromptTrace {
 }
 
 impl PromptTrace {
-    fn new_blocks(kind: &str, seed: u32, length_s: f64) -> Self {
+    fn new(kind: &str, seed: u32, length_s: f64) -> Self {
         let rng = Schedule::new(seed, 0.0, 0.0, 0);
         let mut prompts = match kind {
             "documents" => documents(rng, length_s, 0.0),
@@ -311,7 +311,7 @@ fn replay_cells(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>
             measure_cell(&cell, load.parse().expect("a load"), metrics),
         )
     };
-    cells.into_par_iter().map(with).collect()
+    cells.into_par_iter().map(replay).collect()
 }
 
 #[test]
@@ -395,7 +395,7 @@ fn failure_tests_match_real_proxies() {
             };
             let schedule = Schedule::new(1, 240.0, 200.0, scenario.duration_ns);
             if REAL.is_some() {
-                let label = format!("{cell},{accident}");
+                let label = format!("{cell},{test}");
                 let cell = real::Cell {
                     file: &file,
                     settings: &file["cells"][cell],

@@ -6,11 +6,12 @@ use std::process::ExitCode;
 use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
 use bench_harness::folder;
+use bench_harness::json::to_line;
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use lbsim_analysis::comparison::{
-    CapacityAxis, POLICY_KEY, RankingMetric, TRAFFIC_KEY, compare as compared, comparison_key,
+    CapacityAxis, POLICY_KEY, RankingMetric, TRAFFIC_KEY, comparison_key,
 };
 use lbsim_analysis::custom_policies;
 use lbsim_analysis::scenario::{self, Overrides, is_sweep};
@@ -19,7 +20,6 @@ use lbsim_render::html;
 use lbsim_render::json::comparison::ComparisonsJson;
 use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
 use lbsim_render::text::run as summary;
-use serde_json::json;
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::document::with_policy;
 use sim_core::report::Results;
@@ -44,7 +44,7 @@ pub struct CompareArgs {
     /// Key whose values are compared. For a scenario, also list the values to simulate:
     /// servers.0.count=20,30,40 [default: the policy, or the first axis if there is one policy]
     #[arg(long, value_name = "KEY")]
-    by: Option<String>,
+    by: Option<By>,
     /// Compare the current traffic of a scenario with these multiples of it: 1.5x,2x
     #[arg(long, value_name = "TIMES", value_delimiter = ',', value_parser = parse_multiplier, conflicts_with = "by")]
     traffic: Vec<f64>,
@@ -60,6 +60,35 @@ pub struct CompareArgs {
     /// Print one JSON object and nothing else
     #[arg(long)]
     json: bool,
+}
+
+/// The argument of `--by`: `KEY` or `KEY=VALUES`.
+#[derive(Clone)]
+struct By {
+    key: String,
+    /// The values to simulate, separated by commas.
+    values: Option<String>,
+}
+
+impl From<String> for By {
+    fn from(text: String) -> Self {
+        match text.split_once('=') {
+            Some((key, values)) => Self {
+                key: key.to_owned(),
+                values: Some(values.to_owned()),
+            },
+            None => Self {
+                key: text,
+                values: None,
+            },
+        }
+    }
+}
+
+/// What is needed to simulate further variants of a scenario or sweep file.
+struct PlannedFile {
+    plan: Plan,
+    input: Given,
 }
 
 /// Resolves a source argument. A results directory takes precedence over a sample of the same name.
@@ -93,7 +122,10 @@ fn check_utilization_is_known(by: &str, scenario: &Scenario) -> Result<(), CliEr
 }
 
 /// Resolves the metrics that `--metric` names.
-fn judges(args: &CompareArgs, scenario: &Scenario) -> Result<Vec<RankingMetric>, String> {
+fn requested_metrics(
+    args: &CompareArgs,
+    scenario: &Scenario,
+) -> Result<Vec<RankingMetric>, String> {
     args.metric
         .iter()
         .map(|name| parse_ranking_metric(name, scenario))
@@ -122,29 +154,30 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
                 .into());
         }
     };
-    let requested = judges(args, &results.points[0].scenario)?;
-    let judges = if requested.is_empty() {
+    let requested = requested_metrics(args, &results.points[0].scenario)?;
+    let metrics = if requested.is_empty() {
         vec![RankingMetric::for_results(&results, &results.metrics)]
     } else {
         requested
     };
-    let by = args
-        .by
-        .as_deref()
-        .and_then(|by| by.split('=').next())
-        .map(with_policy);
+    let by = args.by.as_ref().map(|by| with_policy(&by.key));
     let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC_KEY.to_owned()));
     let by = comparison_key(&results, by.as_deref())?;
     check_utilization_is_known(by, &results.points[0].scenario)?;
-    let compared = judges.iter().map(|judge| compared(&results, by, *judge));
-    let comparisons = compared.collect::<Result<Vec<_>, _>>()?;
+    let comparisons = metrics
+        .iter()
+        .map(|metric| lbsim_analysis::comparison::compare(&results, by, *metric))
+        .collect::<Result<Vec<_>, _>>()?;
     let mut sizing_notes = Vec::new();
-    let mut in_overload = String::new();
-    if let Some((plan, given)) = planned.filter(|_| !args.json || args.html.is_some()) {
+    let mut overload_note = String::new();
+    // The notes need further runs, and appear only in the text and in the HTML report.
+    if let Some(PlannedFile { plan, input: given }) =
+        planned.filter(|_| !args.json || args.html.is_some())
+    {
         let executor = Executor::new(args.threads);
         let open = |config: &TraceConfig| given.traces.open(&plan.beside(&config.file), config);
         let task = Task::whole(&plan, &executor, &open);
-        in_overload = reserve::in_overload(&task, &results, by)?;
+        overload_note = reserve::in_overload(&task, &results, by)?;
         if !is_sweep(&given.text) {
             let (set, threads, earlier) = (&args.set[..], args.threads, EarlierRuns::default());
             let drilled = Drilled {
@@ -160,31 +193,32 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         }
     }
     let has_no_faults = results.points.iter().all(|point| point.scenario.is_calm());
-    let calm = if has_no_faults { summary::CALM } else { "" };
+    let no_faults_note = if has_no_faults { summary::CALM } else { "" };
     if let Some(html) = &args.html {
         let notes = results
             .scenario()
             .map(|_| summary::notes(&results, &[]))
             .unwrap_or_default();
-        let notes =
-            notes + &comparison::sizing_lines(&comparisons[0], &sizing_notes) + &in_overload + calm;
-        html::write(html, &results, &notes, judges[0], Some(by), None)?;
+        let notes = notes
+            + &comparison::sizing_lines(&comparisons[0], &sizing_notes)
+            + &overload_note
+            + no_faults_note;
+        html::write(html, &results, &notes, metrics[0], Some(by), None)?;
     }
     if args.json {
-        let object = json!(ComparisonsJson::new(by, &comparisons));
-        return print(&format!("{object}\n"));
+        return print(&to_line(&ComparisonsJson::new(by, &comparisons)));
     }
     let mut text = comparison::details(&comparisons[0], &sizing_notes);
     for other in &comparisons[1..] {
         text += &comparison::details(other, &[]);
     }
-    let text = text + &in_overload + calm;
+    let text = text + &overload_note + no_faults_note;
     let legend = if text.contains('±') { LEGEND } else { "" };
     print(&(text + legend))
 }
 
 /// Simulates a scenario or sweep file. Also returns its plan and its input, for follow-up runs.
-fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Given)), CliError> {
+fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFile), CliError> {
     let CompareArgs {
         by,
         traffic,
@@ -192,68 +226,63 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, (Plan, Giv
         threads,
         ..
     } = args;
-    let given = Given::new(file.to_owned())?;
-    let is_sweep = is_sweep(&given.text);
-    let by = by.as_deref();
-    let plan = match (by.and_then(|by| by.split_once('=')), by) {
-        (key, _) if is_sweep && (key.is_some() || !traffic.is_empty()) => {
+    let input = Given::new(file.to_owned())?;
+    let is_sweep = is_sweep(&input.text);
+    let has_values = by.as_ref().is_some_and(|by| by.values.is_some());
+    let plan = match by {
+        _ if is_sweep && (has_values || !traffic.is_empty()) => {
             let problem =
                 "--by KEY=VALUES and --traffic are for a scenario: a sweep file has its own";
             return Err(problem.to_owned().into());
         }
-        (None, Some(by)) if !is_sweep && by != POLICY_KEY => {
-            let problem = format!("--by {by} lacks the values to compare: write {by}=VALUE,VALUE");
+        Some(By { key, values: None }) if !is_sweep && key != POLICY_KEY => {
+            let problem =
+                format!("--by {key} lacks the values to compare: write {key}=VALUE,VALUE");
             return Err(problem.into());
         }
-        (Some((key, values)), _) => {
+        Some(By {
+            key,
+            values: Some(values),
+        }) => {
             // Overrides normally apply after the axis. An override of an enclosing table, such as
             // `policy=nginx` for the axis `policy.nginx.max_fails`, would undo the axis, so it goes
             // first.
-            let start = |set: &str| with_policy(set) + ".";
+            let prefix = |set: &str| with_policy(set) + ".";
             let (before, after): (Vec<_>, Vec<_>) = set
                 .iter()
                 .cloned()
-                .partition(|(set, _)| with_policy(key).starts_with(&start(set)));
+                .partition(|(set, _)| with_policy(key).starts_with(&prefix(set)));
             planned_sweep(
                 Path::new("--by"),
                 &sweep_file_for(file, &before, key, values),
                 &after,
             )?
         }
-        _ if is_sweep => planned_sweep(file, &given.text, set)?,
-        _ if !traffic.is_empty() => plan_traffic_levels(&given.plan(set)?, traffic)?,
-        _ => given.plan(set)?,
+        _ if is_sweep => planned_sweep(file, &input.text, set)?,
+        _ if !traffic.is_empty() => plan_traffic_levels(&input.plan(set)?, traffic)?,
+        _ => input.plan(set)?,
     };
-    let key = by
-        .and_then(|by| by.split('=').next())
-        .unwrap_or(if traffic.is_empty() {
-            POLICY_KEY
-        } else {
-            TRAFFIC_KEY
-        });
+    let key = match by {
+        Some(by) => &by.key,
+        None if traffic.is_empty() => POLICY_KEY,
+        None => TRAFFIC_KEY,
+    };
+    // Report invalid arguments before spending time on the simulation.
     check_utilization_is_known(key, &plan.subjects[0].scenario)?;
-    judges(args, &plan.subjects[0].scenario)?;
+    requested_metrics(args, &plan.subjects[0].scenario)?;
     let executor = Executor::new(*threads);
-    let open = |config: &TraceConfig| given.traces.open(&plan.beside(&config.file), config);
+    let open = |config: &TraceConfig| input.traces.open(&plan.beside(&config.file), config);
     let runs = simulate(&Task::whole(&plan, &executor, &open), args.json)?;
-    if let Some((_, _, error)) = runs.failures(&plan).next() {
-        return Err(error.to_owned().into());
+    if let Some(failure) = runs.failures(&plan).next() {
+        return Err(failure.error.to_owned().into());
     }
-    Ok((runs.results(&plan), (plan, given)))
+    Ok((runs.results(&plan), PlannedFile { plan, input }))
 }
 
 /// Plans the scenario at its current traffic and at each of the multiples in `traffic`.
-fn plan_traffic_levels(
-    Plan {
-        subjects,
-        inputs,
-        path,
-        ..
-    }: &Plan,
-    traffic: &[f64],
-) -> Result<Plan, CliError> {
+fn plan_traffic_levels(base: &Plan, traffic: &[f64]) -> Result<Plan, CliError> {
     let scenario = |factor: &f64| {
-        let mut scenario = Scenario::clone(&subjects[0].scenario);
+        let mut scenario = Scenario::clone(&base.subjects[0].scenario);
         scenario.scale_load(*factor);
         let problem = scenario.validate().err();
         let problem = problem.map(|errors| format!("--traffic {factor}x: {}", errors[0]));
@@ -267,7 +296,7 @@ fn plan_traffic_levels(
         .chain(others)
         .map(scenario)
         .collect::<Result<_, _>>()?;
-    let plan = Plan::of_scenarios(TRAFFIC_KEY, scenarios, inputs.clone(), path);
+    let plan = Plan::of_scenarios(TRAFFIC_KEY, scenarios, base.inputs.clone(), &base.path);
     plan.map_err(|errors| errors[0].to_string().into())
 }
 

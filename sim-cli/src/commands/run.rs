@@ -114,16 +114,16 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         request_log::write(log, &results.points[0].scenario, &input)?;
     }
     let checks = assertions::evaluate(&results);
-    let judge = RankingMetric::for_results(&results, &requested_metrics);
-    let answer = summary::answer(&results, judge);
+    let ranking_metric = RankingMetric::for_results(&results, &requested_metrics);
+    let headline = summary::answer(&results, ranking_metric);
     let variants = if is_quiet && html.is_none() {
         String::new()
     } else {
-        compare_fault_variants(&task, judge)?
+        compare_fault_variants(&task, ranking_metric)?
     };
     if let Some(out) = out {
         let extras = ManifestExtras {
-            answer: &answer,
+            answer: &headline,
             notes: summary::notes(&results, &skipped),
             traces: &skipped,
         };
@@ -132,7 +132,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     if let Some(html) = html {
         let notes = summary::notes(&results, &skipped) + &variants;
         let film = |scenario: &Scenario| input.film(scenario, args.threads);
-        html::write(html, &results, &notes, judge, None, Some(&film))?;
+        html::write(html, &results, &notes, ranking_metric, None, Some(&film))?;
     }
     let text = if *json {
         format!("{}\n", json::result_json(&results, &checks, &skipped))
@@ -148,17 +148,15 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
             html.as_ref()
                 .map(|html| format!("the report is in {}", html.display())),
         ];
-        let written = written.into_iter().flatten().collect::<Vec<_>>().join(", ");
-        let end = match &written[..] {
-            "" if files::is_inside(&input.file) => {
-                "this was a sample: `lbsim list samples` has more, `lbsim new` describes your fleet"
-            }
-            "" => {
-                "add --html FILE for a report to send, --out DIR for CSV files, HDR histograms and a manifest"
-            }
-            written => written,
+        let written: Vec<String> = written.into_iter().flatten().collect();
+        let end = if !written.is_empty() {
+            &written.join(", ")
+        } else if files::is_inside(&input.file) {
+            "this was a sample: `lbsim list samples` has more, `lbsim new` describes your fleet"
+        } else {
+            "add --html FILE for a report to send, --out DIR for CSV files, HDR histograms and a manifest"
         };
-        answer
+        headline
             + &variants
             + &summary::text(&results, &checks, &skipped, &requested_metrics, args.all)
             + &format!("\n{end}\n")
@@ -171,19 +169,22 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
 
 /// Simulates each variant of the scenario in which a fault behaves differently, and returns the
 /// best policy of each as text. The ranking may depend on such details.
-fn compare_fault_variants(task: &Task<'_>, judge: RankingMetric) -> Result<String, CliError> {
+fn compare_fault_variants(
+    task: &Task<'_>,
+    ranking_metric: RankingMetric,
+) -> Result<String, CliError> {
     let scenario = &*task.plan.subjects[0].scenario;
     if scenario.policies.len() > 1 && scenario.is_calm() {
         return Ok(summary::CALM.to_owned());
     }
     let mut text = String::new();
     for (description, variant) in scenario.otherwise() {
-        let answer = if task.plan.time_s() > OTHERWISE_MAX_S {
+        let headline = if task.plan.time_s() > OTHERWISE_MAX_S {
             "not simulated here, for it takes long\n".to_owned()
         } else {
-            summary::answer(&simulate_like(task, variant)?, judge)
+            summary::answer(&simulate_like(task, variant)?, ranking_metric)
         };
-        text += &[description, ": ", &answer].concat();
+        text += &[description, ": ", &headline].concat();
     }
     Ok(text)
 }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::path::Path;
 
 use bench_harness::json::{PointSummary, to_line};
-use bench_harness::runs::Runs;
+use bench_harness::runs::{FailedRun, Runs};
 use bench_harness::sweep::plan::Plan;
 use comfy_table::Table;
 use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare, comparison_key};
@@ -60,7 +60,12 @@ struct SweepPoint<'a> {
 
 /// Prints the errors of the first few failed runs to standard error.
 pub fn print_failures(plan: &Plan, runs: &Runs) {
-    for (point, replication, error) in runs.failures(plan).take(MAX_FAILURES) {
+    for FailedRun {
+        point,
+        replication,
+        error,
+    } in runs.failures(plan).take(MAX_FAILURES)
+    {
         let point = plan.describe(point);
         say(format_args!(
             "failed: {point}, replication {replication}: {error}"
