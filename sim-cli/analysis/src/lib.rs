@@ -14,6 +14,7 @@ pub mod assertions;
 pub mod comparison;
 pub mod run;
 pub mod scenario;
+pub mod wizard;
 
 use std::sync::OnceLock;
 

@@ -1,5 +1,12 @@
-//! What lbsim answers: which policy is best, what breaks a fleet and what helps, reports, and the page. It needs no terminal, so that
-//! browsers and other programs can have it too.
+//! Formats the results of `sim-core` and the conclusions of `lbsim-analysis` for people and for
+//! other programs.
+//!
+//! - [`text`] writes for the terminal, [`json`] writes the documents of `--json`, and [`html`]
+//!   writes the reports of `--html`.
+//! - [`mod@format`] has the number formats and tables that they share.
+//! - [`wizard`] has the questions of `lbsim new`, and generates scenario files from the answers.
+//!
+//! Nothing here prints or needs a terminal, so the crate also runs in a browser.
 
 #![warn(
     clippy::print_stderr,
@@ -12,5 +19,5 @@ pub mod error;
 pub mod format;
 pub mod html;
 pub mod json;
-pub mod questions;
-pub mod text; // about a new fleet
+pub mod text;
+pub mod wizard;

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use lbsim_render::error::CliError;
-use lbsim_render::questions::{FORM, Form, Question, llm, load, model};
+use lbsim_render::wizard::fleet::{self, FORM};
+use lbsim_render::wizard::{Form, Question, gpu_estimate, llm};
 use sim_core::config::Scenario;
 use sim_core::document::tables::at;
 
@@ -97,7 +98,7 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         let options = [
             policy, balancers, servers, rate, shared, prompt, output, chat, model, goal,
         ];
-        return write_scenario(&llm::FORM, args, options, hint, llm::load);
+        return write_scenario(&llm::FORM, args, options, hint, llm::describe_load);
     }
     if [model, shared, prompt, output, chat, goal]
         .iter()
@@ -107,7 +108,7 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         return Err(problem.to_owned().into());
     }
     let options = [policy, balancers, servers, rate, service, slots, behind];
-    write_scenario(&FORM, args, options, hint, load)
+    write_scenario(&FORM, args, options, hint, fleet::describe_load)
 }
 
 /// Asks for the missing answers, writes the file, and prints the next steps.
@@ -127,16 +128,16 @@ fn write_scenario<const N: usize>(
         return Err(format!("{path} {problem}").into());
     }
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
-    form.read(&name, &form.examples())?;
-    let is_asked = (0..N).any(|number| form.needs(number) && options[number].is_none());
+    form.scenario(&name, &form.examples())?;
+    let is_asked = (0..N).any(|number| form.is_required(number) && options[number].is_none());
     let terminal = (is_asked && io::stdin().is_terminal()).then(|| io::stdin().lock());
     let is_assumed = |number: usize| terminal.is_none() && options[number].is_none();
-    let unanswered: Vec<usize> = (0..form.may_miss.len())
+    let unanswered: Vec<usize> = (0..form.optional_keys.len())
         .filter(|number| is_assumed(*number))
         .collect();
     let answers = collect_answers(form, options, terminal)?;
-    let scenario = form.read(&name, &answers)?;
-    let text = (form.file)(&name, &answers, Some(scenario.arrivals_per_s()))?;
+    let scenario = form.scenario(&name, &answers)?;
+    let text = (form.generate)(&name, &answers, Some(scenario.arrivals_per_s()))?;
     let text = text.clone() + &assumption_tables(form, &text, &unanswered);
     let open = || {
         if args.force {
@@ -197,7 +198,7 @@ fn sizing_hint(scenario: &Scenario, path: &str) -> String {
 fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[usize]) -> String {
     let settings: toml::Table = text.parse().expect("it was read");
     let row = |number: &usize| {
-        let key = form.may_miss[*number];
+        let key = form.optional_keys[*number];
         let value = at(&settings, key).expect("each question has a key");
         let ask = toml::Value::from(&*form.questions()[*number].text);
         format!("\n[[guessed]]\nkey = \"{key}\"\nvalue = {value}\nask = {ask}\n")
@@ -222,7 +223,7 @@ fn resolve_answer(option: &str, answer: &str) -> Result<String, String> {
         return Ok(answer.to_owned());
     }
     let config = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
-    model::estimate(&config, gpus)
+    gpu_estimate::estimate(&config, gpus)
 }
 
 /// Returns the answer to each question: from its option or else, if there is one, from the
@@ -256,7 +257,7 @@ fn collect_answers<const N: usize>(
                     format!("{option} {quote}{example}{quote}")
                 )
             };
-            missing.extend(form.needs(number).then(line));
+            missing.extend(form.is_required(number).then(line));
             continue;
         };
         loop {
@@ -303,7 +304,7 @@ mod tests {
             "nothing",
         ]);
         let accepted = collect_answers(&FORM, options.each_ref(), none).expect("possible");
-        let scenario = FORM.read("web", &accepted).expect("a scenario");
+        let scenario = FORM.scenario("web", &accepted).expect("a scenario");
         assert_eq!(
             (
                 scenario.server_count(),

@@ -25,7 +25,7 @@ const FLOORS: [(&str, &[&[&str]]); 3] = [
         "sim-cli/render/src/",
         &[
             &["format"],
-            &["questions"],
+            &["wizard"],
             &["text"],
             &["json"],
             &["drill"],

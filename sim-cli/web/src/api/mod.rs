@@ -30,7 +30,8 @@ use lbsim_analysis::scenario::{Overrides, has_any};
 use lbsim_render::drill::Fleet;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::errors;
-use lbsim_render::questions::{self, FORM, OF_TODAY, Question};
+use lbsim_render::wizard::Question;
+use lbsim_render::wizard::fleet::{FIRST_WEB_QUESTION, FORM, InvalidAnswer, file_from_web_form};
 
 const ENDED: &str = "a newer request has ended this one";
 
@@ -96,13 +97,16 @@ fn mechanism(about: &str) -> String {
 /// A scenario from the answers to the questions of `lbsim new`.
 fn created(body: &[u8]) -> Result<Value, Refusal> {
     let answers = parsed(body)?;
-    let wrong = |(number, text)| {
+    let wrong = |InvalidAnswer {
+                     index: number,
+                     problem: text,
+                 }| {
         (
             422,
             json!({ "errors": [{ "text": text, "question": number }] }),
         )
     };
-    questions::fleet(&answers)
+    file_from_web_form(&answers)
         .map(|toml| json!({ "toml": toml }))
         .map_err(wrong)
 }
@@ -198,7 +202,7 @@ impl Session {
         let plain = plain.map(|policy| {
             json!({ "name": policy.name(), "about": policy.about(), "group": "Policies alone" })
         });
-        let questions = FORM.questions().into_iter().skip(OF_TODAY);
+        let questions = FORM.questions().into_iter().skip(FIRST_WEB_QUESTION);
         let questions = questions
             .map(|Question { example, text, .. }| json!({ "text": text, "example": example }));
         let tour: toml::Table = files::text("tour.toml").parse().expect("TOML");

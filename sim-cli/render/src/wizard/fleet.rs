@@ -1,0 +1,227 @@
+//! The default form of `lbsim new`: a fleet of ordinary servers, with an optional dependency.
+
+use lbsim_analysis::wizard::{LoadTooLight, concurrency_from_utilization, run_length};
+use lbsim_import::Slots;
+use sim_core::config::Scenario;
+
+use super::{Form, dependency, fill_template, policy_name, toml_value};
+use crate::format::number::rounded;
+
+/// The questions about a fleet of ordinary servers.
+pub const FORM: Form<7> = Form {
+    name: "fleet",
+    optional_keys: &["policy", "nodes.count"],
+    generate: |name, answers, rate| generate(name, Answers::new(answers), rate),
+};
+
+/// The index of the first question that the web page shows as a text field. The page has menus for
+/// the earlier ones.
+pub const FIRST_WEB_QUESTION: usize = 2;
+
+/// The policies that the current one is compared with, unless they belong to the same proxy.
+const COMPARED_POLICIES: [&str; 3] = [
+    "nginx_round_robin",
+    "haproxy_leastconn",
+    "envoy_least_request",
+];
+
+/// The answers to [`FORM`] by name.
+#[derive(Clone, Copy)]
+struct Answers<'a> {
+    policy: &'a str,
+    balancers: &'a str,
+    servers: &'a str,
+    rate: &'a str,
+    service_time: &'a str,
+    /// A number of concurrent requests, or a utilization such as `55%`.
+    concurrency: &'a str,
+    dependency: &'a str,
+}
+
+impl<'a> Answers<'a> {
+    fn new(answers: &'a [String; 7]) -> Self {
+        let [
+            policy,
+            balancers,
+            servers,
+            rate,
+            service_time,
+            concurrency,
+            dependency,
+        ] = answers;
+        Self {
+            policy,
+            balancers,
+            servers,
+            rate,
+            service_time,
+            concurrency,
+            dependency,
+        }
+    }
+}
+
+/// An answer from the web page that does not give a valid scenario.
+#[derive(Debug)]
+pub struct InvalidAnswer {
+    /// The index of the answer among those that the page sent.
+    pub index: usize,
+    /// The message for the user.
+    pub problem: String,
+}
+
+/// Describes the service time, the capacity and the utilization of a generated scenario.
+pub fn describe_load(scenario: &Scenario) -> String {
+    let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
+    let overload = if rate > capacity {
+        ": too much for them"
+    } else {
+        ""
+    };
+    let calls = if scenario.behind.is_empty() {
+        ""
+    } else {
+        " and its call"
+    };
+    format!(
+        "servers that work {} on a request{calls}, on the mean; they can do {capacity:.0} requests/s, and get {:.1} % of that{overload}",
+        rounded(scenario.service_ns_mean()),
+        100.0 * rate / capacity
+    )
+}
+
+/// Generates a scenario file from the text fields of the web page. An empty field stands for the
+/// example answer.
+pub fn file_from_web_form(
+    fields: &[String; 7 - FIRST_WEB_QUESTION],
+) -> Result<String, InvalidAnswer> {
+    let mut answers = FORM.examples();
+    for (index, field) in fields.iter().enumerate() {
+        if !field.trim().is_empty() {
+            FORM.accept(&mut answers, FIRST_WEB_QUESTION + index, field)
+                .map_err(|problem| InvalidAnswer { index, problem })?;
+        }
+    }
+    let invalid = |problem| InvalidAnswer { index: 0, problem };
+    let scenario = FORM.scenario("fleet", &answers).map_err(invalid)?;
+    let rate = Some(scenario.arrivals_per_s());
+    let file = generate("fleet", Answers::new(&answers), rate).map_err(invalid)?;
+    // The template's first line points to commands, which a user of the page does not need.
+    let (_, settings) = file
+        .split_once('\n')
+        .expect("the template has several lines");
+    Ok(format!(
+        "# These are {}.\n{settings}",
+        describe_load(&scenario)
+    ))
+}
+
+/// Returns the concurrency of a server as text. If the user gave a utilization, derives it.
+fn concurrency(name: &str, answers: Answers<'_>) -> Result<String, String> {
+    let Slots::Busy(utilization) = answers.concurrency.parse()? else {
+        return Ok(answers.concurrency.to_owned());
+    };
+    if answers.rate.contains('%') {
+        return Err("a rate is needed for that, such as 4200/s".to_owned());
+    }
+    // At a concurrency of 1, the offered load equals the number of requests in flight per server.
+    let serial = Answers {
+        concurrency: "1",
+        ..answers
+    };
+    let scenario = super::parse_generated(&generate(name, serial, None)?)?;
+    let in_flight = scenario.arrivals_per_s() / scenario.capacity_per_s();
+    match concurrency_from_utilization(in_flight, utilization) {
+        Ok(concurrency) => Ok(format!("{concurrency:.0}")),
+        Err(LoadTooLight { in_flight }) => Err(format!(
+            "a server has only {in_flight:.2} requests inside on the mean: what else keeps it busy? Write its threads"
+        )),
+    }
+}
+
+/// Converts `60ms` to an exponential distribution, and `mean=60ms,p99=400ms` to quantiles.
+fn service_time_toml(answer: &str) -> String {
+    let quantile = |part: &str| {
+        let (name, time) = part.split_once('=')?;
+        Some(format!("{} = {}", name.trim(), toml_value(time)))
+    };
+    match answer.split(',').map(quantile).collect::<Option<Vec<_>>>() {
+        Some(quantiles) => format!("quantiles = {{ {} }}", quantiles.join(", ")),
+        None => format!("exponential = {{ mean = {} }}", toml_value(answer)),
+    }
+}
+
+fn generate(name: &str, answers: Answers<'_>, rate: Option<f64>) -> Result<String, String> {
+    let concurrency = concurrency(name, answers)?;
+    let dependency = dependency::to_toml(answers.dependency)?;
+    let current = policy_name(answers.policy);
+    let proxy = |policy: &str| policy.split('_').next().map(str::to_owned);
+    let others = COMPARED_POLICIES
+        .into_iter()
+        .filter(|other| proxy(other) != proxy(&current));
+    let policies: Vec<&str> = std::iter::once(&*current).chain(others).collect();
+    let values = [
+        ("NAME", toml::Value::from(name).to_string()),
+        ("DURATION", format!("\"{}s\"", run_length::duration_s(rate))),
+        ("POLICIES", toml::Value::from(policies).to_string()),
+        ("BALANCERS", toml_value(answers.balancers)),
+        ("SERVERS", toml_value(answers.servers)),
+        ("SLOTS", toml_value(&concurrency)),
+        ("SERVICE", service_time_toml(answers.service_time)),
+        ("RATE", toml_value(answers.rate)),
+        ("CALLS\n", dependency.calls),
+        ("BEHIND\n", dependency.tables),
+    ];
+    Ok(fill_template(include_str!("fleet.toml"), &values))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_concurrency_is_derived_from_a_utilization() {
+        let concurrency = |rate: &str, utilization: &str| {
+            let answers = ["istio", "3", "24", rate, "60ms", utilization, "nothing"];
+            FORM.scenario("web", &answers.map(str::to_owned))
+                .map(|scenario| scenario.servers[0].capacity)
+        };
+        // 1,500 req/s * 0.06 s / 24 servers / 0.55 = 6.8
+        assert_eq!(concurrency("1500/s", "55%"), Ok(7));
+        let too_light = concurrency("15/s", "55%").expect_err("0.04 requests are in flight");
+        assert!(too_light.contains("what else"));
+        let no_rate = concurrency("60%", "55%").expect_err("the rate is relative");
+        assert!(no_rate.contains("a rate is needed"));
+    }
+
+    #[test]
+    fn the_web_form_gives_the_same_settings_and_locates_an_invalid_answer() {
+        let fields = ["9", "100/s", "60ms", "", ""].map(str::to_owned);
+        let file = file_from_web_form(&fields).expect("the answers are valid");
+        let (comment, settings) = file.split_once('\n').expect("the file has several lines");
+        assert!(
+            comment.ends_with("they can do 1800 requests/s, and get 5.6 % of that."),
+            "{comment}"
+        );
+        let answers = ["nginx", "2", "9", "100/s", "60ms", "12", "nothing"].map(str::to_owned);
+        let expected = (FORM.generate)("fleet", &answers, Some(0.1));
+        assert!(expected.expect("the answers are valid").ends_with(settings));
+
+        let without_unit = ["9", "100/s", "60", "2", ""].map(str::to_owned);
+        assert_eq!(
+            file_from_web_form(&without_unit).map_err(|error| error.index),
+            Err(2)
+        );
+    }
+
+    #[test]
+    fn the_commented_out_fault_is_valid() {
+        let file =
+            (FORM.generate)("fleet", &FORM.examples(), None).expect("the examples are valid");
+        let with_fault = file
+            .replace("\n#", "\n")
+            .replace("\n A server", "\n# A server");
+        let scenario = Scenario::parse(&with_fault, &[], &|_| Err(String::new())).expect("valid");
+        assert_eq!(scenario.faults.len(), 1);
+    }
+}

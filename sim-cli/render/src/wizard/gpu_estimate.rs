@@ -1,0 +1,99 @@
+//! Turns `--model 'config.json on 2 h100'` into the numbers that a user would otherwise measure.
+
+use lbsim_analysis::wizard::gpu_roofline::{self, EstimateError, GPUS, Gpu};
+
+/// Estimates a server from the text of a `config.json` and from GPUs such as `2 h100`.
+///
+/// The result is an answer to the `--model` question, in the syntax for measured numbers:
+/// `ORIGIN: prefill=...,step=...,context=...,memory=...`. The error is a message for the user.
+pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
+    let (gpu_count, gpu) = parse_gpus(gpus)?;
+    let config = serde_json::from_str(config).map_err(|error| format!("is no JSON: {error}"))?;
+    let server = gpu_roofline::estimate(&config, gpu, gpu_count)
+        .map_err(|error| describe_error(&error, gpu_count))?;
+    let max_model_len = server
+        .max_model_len
+        .map_or_else(String::new, |tokens| format!(",max_model_len={tokens:.0}"));
+    Ok(format!(
+        "estimated for {gpus}; on 2 and 4 H100 that is within 15 %, elsewhere measure it: \
+         prefill={:.0}/s,step={:.1}ms,context={:.0}us,memory={:.0}{max_model_len}",
+        server.prefill_tokens_per_s, server.step_ms, server.context_us, server.cache_tokens,
+    ))
+}
+
+/// Parses `h100`, `2 h100` or `2 x H100` into the number of GPUs and their data sheet.
+fn parse_gpus(text: &str) -> Result<(f64, &'static Gpu), String> {
+    let text = text.trim().to_lowercase();
+    let name = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    let count = text[..text.len() - name.len()].parse().unwrap_or(1.0);
+    let name = name.trim_start_matches([' ', 'x', '×']);
+    let gpu = GPUS.iter().find(|gpu| gpu.name == name).ok_or_else(|| {
+        let known = GPUS.map(|gpu| gpu.name).join(", ");
+        format!("on which GPUs? Write `config.json on 2 h100`; known: {known}")
+    })?;
+    Ok((count, gpu))
+}
+
+fn describe_error(error: &EstimateError, gpu_count: f64) -> String {
+    const MEASURE: &str =
+        "lbsim cannot work that out; write what you have measured: prefill=...,step=...,memory=...";
+    match error {
+        EstimateError::MissingKey(key) => format!("has no `{key}`"),
+        EstimateError::InvalidValue { key, value } => {
+            format!("has {value} as `{key}`, which is no number above 0")
+        }
+        EstimateError::MixtureOfExperts => format!("is a mixture of experts: {MEASURE}"),
+        EstimateError::PartialAttention => {
+            format!("has layers that do not keep each token in full: {MEASURE}")
+        }
+        EstimateError::GpuCountOutOfRange => {
+            "write the GPUs of one server, 1 to 8 (vLLM: --tensor-parallel-size); \
+             --servers says how many of these there are"
+                .to_owned()
+        }
+        EstimateError::IndivisibleHeads { heads } => {
+            format!("has {heads} attention heads, which vLLM cannot divide among {gpu_count} GPUs")
+        }
+        EstimateError::OutOfMemory {
+            weight_bytes,
+            available_bytes,
+        } => format!(
+            "has {:.0} GB of weights, and these GPUs have room for {:.0}",
+            weight_bytes / 1e9,
+            available_bytes / 1e9
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wizard::llm::ServerProfile;
+
+    const LLAMA_70B: &str = r#"{ "hidden_size": 8192, "intermediate_size": 28672,
+        "num_attention_heads": 64, "num_hidden_layers": 80, "num_key_value_heads": 8,
+        "vocab_size": 128256, "max_position_embeddings": 8192 }"#;
+
+    #[test]
+    fn an_estimate_is_a_valid_answer_to_the_model_question() {
+        for gpus in ["4 x H100", "4h100"] {
+            let answer = estimate(LLAMA_70B, gpus).expect(gpus);
+            let profile = ServerProfile::parse(&answer).expect(&answer);
+            assert!(profile.origin.starts_with("estimated for"), "{answer}");
+            assert_eq!((profile.context, profile.max_model_len), ("24us", "8192"));
+        }
+    }
+
+    #[test]
+    fn errors_say_what_does_not_fit() {
+        for (gpus, expected) in [
+            ("h100", "141 GB of weights"),
+            ("3 h100", "cannot divide among 3"),
+            ("64 h100", "the GPUs of one server"),
+            ("2 tpu", "known: h100"),
+        ] {
+            let message = estimate(LLAMA_70B, gpus).expect_err(gpus);
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The questions of `lbsim new` and of the web page, and the scenario files made from the answers.
+//!
+//! Answers stay text. They are filled into a commented TOML template, and the scenario parser
+//! validates the result. To check one answer, the unanswered questions get their example answers.
+
+mod dependency;
+pub mod fleet;
+pub mod gpu_estimate;
+pub mod llm;
+
+use serde::Deserialize;
+use sim_core::config::{ConfigError, Scenario};
+use sim_core::document::tables::built_in;
+
+/// The answer that declines an optional feature, such as a dependency.
+const NOTHING: &str = "nothing";
+
+/// The column, counted from 0, at which trailing comments start in a generated file.
+const COMMENT_COLUMN: usize = 48;
+
+/// Generates a scenario file from the scenario's name, the answers and the request rate per second.
+/// The rate is `None` until a first version of the file has been parsed. The error is a message for
+/// the user.
+type Generate<const N: usize> = fn(&str, &[String; N], Option<f64>) -> Result<String, String>;
+
+/// A question of `lbsim new`: an entry of `questions.toml`.
+#[derive(Deserialize)]
+pub struct Question {
+    /// The command-line option that answers the question, such as `--servers`.
+    pub option: String,
+    /// A valid answer.
+    pub example: String,
+    /// The question as it is shown to the user.
+    pub text: String,
+}
+
+/// A list of `N` questions, and the way to turn their answers into a scenario file.
+pub struct Form<const N: usize> {
+    /// The name of the form's tables in `questions.toml`.
+    name: &'static str,
+    /// The scenario keys that the first questions set. These questions may stay unanswered, and
+    /// their example answers are then recorded as assumptions.
+    pub optional_keys: &'static [&'static str],
+    /// Generates the text of the scenario file.
+    pub generate: Generate<N>,
+}
+
+impl<const N: usize> Form<N> {
+    /// Returns whether the question with this index must be answered.
+    pub fn is_required(&self, index: usize) -> bool {
+        index >= self.optional_keys.len() && self.questions()[index].example != NOTHING
+    }
+
+    /// Returns the questions in the order in which they are asked.
+    pub fn questions(&self) -> [Question; N] {
+        let questions = built_in(include_str!("questions.toml"), self.name);
+        questions
+            .try_into()
+            .ok()
+            .expect("questions.toml has one entry per answer")
+    }
+
+    /// Returns the example answer of each question.
+    pub fn examples(&self) -> [String; N] {
+        self.questions().map(|question| question.example)
+    }
+
+    /// Replaces the answer at `index`, and checks that the answers still give a valid scenario.
+    pub fn accept(
+        &self,
+        answers: &mut [String; N],
+        index: usize,
+        answer: &str,
+    ) -> Result<(), String> {
+        answer.trim().clone_into(&mut answers[index]);
+        self.scenario("fleet", answers).map(drop)
+    }
+
+    /// Generates and parses the scenario. The error describes the first problem.
+    pub fn scenario(&self, name: &str, answers: &[String; N]) -> Result<Scenario, String> {
+        parse_generated(&(self.generate)(name, answers, None)?)
+    }
+}
+
+/// Parses a generated scenario file. The error describes the first problem.
+fn parse_generated(file: &str) -> Result<Scenario, String> {
+    // The parser takes a malformed service time for the name of a file.
+    let no_files = |_: &str| Err("is no time; write 60ms, or mean=60ms,p99=400ms".to_owned());
+    Scenario::parse(file, &[], &no_files).map_err(|errors| {
+        let ConfigError {
+            problem, allowed, ..
+        } = &errors[0];
+        // Unlike values in a file, answers are typed without quotes.
+        let allowed = allowed
+            .as_ref()
+            .map(|allowed| allowed.replace(" in quotes", "").replace('"', ""));
+        let allowed = allowed.map(|allowed| format!("; allowed: {allowed}"));
+        problem.clone() + &allowed.unwrap_or_default()
+    })
+}
+
+/// Converts an answer such as `AWS ALB` to the name of a policy, `aws_alb`.
+fn policy_name(answer: &str) -> String {
+    answer.to_lowercase().replace([' ', '-'], "_")
+}
+
+/// Formats an answer as a TOML value: a number as it is, and anything else as a string.
+fn toml_value(answer: &str) -> String {
+    match answer.trim() {
+        number if number.parse::<f64>().is_ok() => number.to_owned(),
+        text => toml::Value::from(text).to_string(),
+    }
+}
+
+/// Replaces the first occurrence of each placeholder with its value, in the order given, and aligns
+/// the trailing comments.
+fn fill_template(template: &str, values: &[(&str, String)]) -> String {
+    let mut text = template.to_owned();
+    for (placeholder, value) in values {
+        text = text.replacen(placeholder, value, 1);
+    }
+    text.lines().map(align_comment).collect()
+}
+
+fn align_comment(line: &str) -> String {
+    match line.split_once(" # ") {
+        Some((setting, comment)) => format!("{setting:<0$} # {comment}\n", COMMENT_COLUMN - 1),
+        None => format!("{line}\n"),
+    }
+}
