@@ -1,73 +1,97 @@
-//! The part of HTTP/1.1 that a page on the same computer needs: one request a connection, and a body of known length.
+//! The subset of HTTP/1.1 that a page on the same machine needs: one request per connection, with a
+//! body of known length.
 
-#![expect(clippy::disallowed_types, reason = "a client gets limited time")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "requests time out in wall-clock time"
+)]
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Longest first line and headers together [bytes].
-const HEAD_MAX: usize = 8 << 10;
-const HEADERS_MAX: usize = 64;
+/// The largest size of the request line and the headers together, in bytes.
+const MAX_HEAD_BYTES: usize = 8 << 10;
+const MAX_HEADERS: usize = 64;
 /// The largest request body, in bytes. The page sends up to 20 MB of access logs in Base64.
-const BODY_MAX: usize = 32 << 20;
-/// On one computer a connection is refused within this time.
-const REFUSAL_MAX: Duration = Duration::from_millis(50);
-/// A request must be complete after this time.
-pub const RECEIVE_MAX: Duration = Duration::from_secs(10);
+const MAX_BODY_BYTES: usize = 32 << 20;
+/// How long to wait for a TCP reset from a client that has disconnected. On loopback it arrives
+/// within this time.
+const RESET_WAIT: Duration = Duration::from_millis(50);
+/// How long a client may take to send a complete request.
+pub const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A complete HTTP request.
 pub struct Request {
+    /// The method, such as `GET`.
     pub method: String,
+    /// The request target, such as `/run`.
     pub path: String,
-    /// Names in lower case.
+    /// The names, in lowercase, and the values.
     headers: Vec<(String, String)>,
+    /// The body. It is empty without a `Content-Length`.
     pub body: Vec<u8>,
 }
 
-/// Why a request gets no answer: status and reason.
-pub type Refusal = (u16, &'static str);
+/// Why a request could not be read.
+#[derive(Debug, PartialEq, Eq)]
+pub struct HttpError {
+    /// The status code of the response.
+    pub status: u16,
+    /// The message for the client.
+    pub reason: &'static str,
+}
+
+impl HttpError {
+    const fn new(status: u16, reason: &'static str) -> Self {
+        Self { status, reason }
+    }
+}
 
 impl Request {
+    /// Returns the value of the first header with this lowercase name.
     pub fn header(&self, name: &str) -> Option<&str> {
-        let found = self.headers.iter().find(|(header, _)| header == name);
-        found.map(|(_, value)| value.as_str())
+        let entry = self.headers.iter().find(|(header, _)| header == name);
+        entry.map(|(_, value)| value.as_str())
     }
 
-    pub fn receive(stream: &TcpStream, within: Duration) -> Result<Self, Refusal> {
-        let until = Instant::now() + within;
+    /// Reads a request, which must arrive completely `within` the given time.
+    pub fn receive(stream: &TcpStream, within: Duration) -> Result<Self, HttpError> {
+        let deadline = Instant::now() + within;
         let mut bytes = Vec::new();
         let (mut request, length) = loop {
-            if let Some(head) = Self::head(&bytes)? {
+            if let Some(head) = Self::parse_head(&bytes)? {
                 break head;
             }
-            if bytes.len() > HEAD_MAX {
-                return Err((431, "the headers are too long"));
+            if bytes.len() > MAX_HEAD_BYTES {
+                return Err(HttpError::new(431, "the headers are too long"));
             }
-            more(stream, until, &mut bytes)?;
+            read_more(stream, deadline, &mut bytes)?;
         };
         request.body = bytes.split_off(length);
         let length = request.header("content-length").map_or(Ok(0), str::parse);
-        let length: usize = length.map_err(|_| (400, "the length is no number"))?;
+        let length: usize = length.map_err(|_| HttpError::new(400, "the length is no number"))?;
         if request.header("transfer-encoding").is_some() {
-            return Err((411, "the length of the body is not stated"));
+            return Err(HttpError::new(411, "the length of the body is not stated"));
         }
-        if length > BODY_MAX {
-            return Err((413, "the body is longer than 32 MiB"));
+        if length > MAX_BODY_BYTES {
+            return Err(HttpError::new(413, "the body is longer than 32 MiB"));
         }
         while request.body.len() < length {
-            more(stream, until, &mut request.body)?;
+            read_more(stream, deadline, &mut request.body)?;
         }
         request.body.truncate(length);
         Ok(request)
     }
 
-    /// The request without its body, and the length of that part; `None` if there is more to come.
-    fn head(bytes: &[u8]) -> Result<Option<(Self, usize)>, Refusal> {
-        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    /// Parses the request line and the headers. Returns the request without its body and the number
+    /// of bytes consumed, or `None` if the headers are incomplete.
+    fn parse_head(bytes: &[u8]) -> Result<Option<(Self, usize)>, HttpError> {
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut head = httparse::Request::new(&mut headers);
         let parsed = head
             .parse(bytes)
-            .map_err(|_| (400, "this is no HTTP request"))?;
+            .map_err(|_| HttpError::new(400, "this is no HTTP request"))?;
         let httparse::Status::Complete(length) = parsed else {
             return Ok(None);
         };
@@ -87,44 +111,58 @@ impl Request {
     }
 }
 
-fn more(mut stream: &TcpStream, until: Instant, bytes: &mut Vec<u8>) -> Result<(), Refusal> {
-    const LATE: Refusal = (408, "the request took too long");
-    let left = until.saturating_duration_since(Instant::now());
-    // The system takes no timeout of 0.
-    stream.set_read_timeout(Some(left)).map_err(|_| LATE)?;
-    let mut part = [0; 16 << 10];
-    match stream.read(&mut part) {
-        Ok(0) => Err((400, "the request ends early")),
+/// Appends the next bytes from the client to `bytes`. Fails if the `deadline` passes first.
+fn read_more(
+    mut stream: &TcpStream,
+    deadline: Instant,
+    bytes: &mut Vec<u8>,
+) -> Result<(), HttpError> {
+    const TIMED_OUT: HttpError = HttpError::new(408, "the request took too long");
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    // This fails for a timeout of 0, which means that the deadline has passed.
+    stream
+        .set_read_timeout(Some(remaining))
+        .map_err(|_| TIMED_OUT)?;
+    let mut buffer = [0; 16 << 10];
+    match stream.read(&mut buffer) {
+        Ok(0) => Err(HttpError::new(400, "the request ends early")),
         Ok(count) => {
-            bytes.extend_from_slice(&part[..count]);
+            bytes.extend_from_slice(&buffer[..count]);
             Ok(())
         }
-        Err(_) => Err(LATE),
+        Err(_) => Err(TIMED_OUT),
     }
 }
 
-/// Reads what a client still sends, for a limited time.
-pub fn skip(stream: &TcpStream, within: Duration) {
-    let until = Instant::now() + within;
+/// Discards what the client still sends, for a limited time.
+pub fn drain(stream: &TcpStream, within: Duration) {
+    let deadline = Instant::now() + within;
     let mut bytes = Vec::new();
-    while more(stream, until, &mut bytes).is_ok() {
+    while read_more(stream, deadline, &mut bytes).is_ok() {
         bytes.clear();
     }
 }
 
-/// Whether a client that sends nothing more still waits for its answer. One that has gone refuses this interim response.
-pub fn is_there(mut stream: &TcpStream) -> bool {
+/// Returns whether a client that has closed its sending side still waits for the response. A client
+/// that has disconnected resets the connection when it gets an interim response.
+pub fn is_client_waiting(mut stream: &TcpStream) -> bool {
     let is_sent = stream.write_all(b"HTTP/1.1 102 Processing\r\n\r\n").is_ok();
-    std::thread::sleep(REFUSAL_MAX);
+    std::thread::sleep(RESET_WAIT);
     is_sent && matches!(stream.take_error(), Ok(None))
 }
 
-/// Writes what comes before the content of an answer, which ends with the connection.
-pub fn begin(mut stream: &TcpStream, status: u16, kind: &str, more: &str) -> io::Result<()> {
+/// Writes the status line and the headers of a response. Closing the connection ends the body. Each
+/// of the `extra_headers` must end with CRLF.
+pub fn write_head(
+    mut stream: &TcpStream,
+    status: u16,
+    content_type: &str,
+    extra_headers: &str,
+) -> io::Result<()> {
     let reason = if status == 200 { "OK" } else { "Refused" };
     let head = format!(
-        "HTTP/1.1 {status} {reason}\r\nContent-Type: {kind}\r\nConnection: close\r\n\
-         Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n{more}\r\n"
+        "HTTP/1.1 {status} {reason}\r\nContent-Type: {content_type}\r\nConnection: close\r\n\
+         Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n{extra_headers}\r\n"
     );
     stream.write_all(head.as_bytes())
 }
@@ -137,9 +175,9 @@ mod tests {
 
     use super::*;
 
-    /// Slow clients, one byte after the other, have as much time as others.
+    /// Each byte that a slow client sends must not extend the deadline.
     #[test]
-    fn a_request_has_limited_time() {
+    fn a_request_that_trickles_in_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
         std::thread::spawn(move || {
@@ -150,14 +188,17 @@ mod tests {
         });
         let (stream, _) = listener.accept().expect("a client");
         let received = Request::receive(&stream, Duration::from_millis(100));
-        assert_eq!(received.err(), Some((408, "the request took too long")));
+        assert_eq!(
+            received.err(),
+            Some(HttpError::new(408, "the request took too long"))
+        );
     }
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(bytes: Vec<u8>, line in "(GET|POST) /[a-z]* HTTP/1.1\r\n[A-Za-z: \r\n]*") {
-            let _ = Request::head(&bytes);
-            let _ = Request::head(line.as_bytes());
+        fn parsing_arbitrary_bytes_never_panics(bytes: Vec<u8>, line in "(GET|POST) /[a-z]* HTTP/1.1\r\n[A-Za-z: \r\n]*") {
+            let _ = Request::parse_head(&bytes);
+            let _ = Request::parse_head(line.as_bytes());
         }
     }
 }

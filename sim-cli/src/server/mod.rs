@@ -1,10 +1,11 @@
-//! The server of `lbsim ui`: a thread for each connection, because one person uses it.
+//! The HTTP server of `lbsim ui`. It has a single user, so it uses one thread per connection.
 //!
-//! It listens on this computer only. Other programs there, and pages from elsewhere in the same browser, can reach it too:
-//! so every answer but the page itself needs a token that only the printed address has, and a request must be addressed to
-//! this server by its own page ([`Server::admit`]).
+//! The server listens on loopback only, but other local programs and other pages in the same
+//! browser can still reach it. Every request must therefore have this server's `Host` and no
+//! foreign `Origin`. Every request except the one for the page itself also needs the token from the
+//! printed URL. See [`Server::authorize`].
 
-mod http; // requests and answers
+mod http;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -16,36 +17,38 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bench_harness::execute::Executor;
-use lbsim_web::api::{Answer, Refusal, Session, refusal};
+use lbsim_web::api::{ANIMATION_PATH, ApiError, CHOICES_PATH, DRILL_PATH, Response, Session};
 use lbsim_web::assets;
 use serde_json::Value;
 
 use http::Request;
 
-/// Most connections that may be without a request of the page. A browser opens six.
-const SILENT_MAX: usize = 32;
-/// Longest computation for one request.
-const WORK_MAX: Duration = Duration::from_mins(10);
-/// A film ends if nobody reads it for so long.
-const UNREAD_MAX: Duration = Duration::from_secs(30);
-/// How long a refused client may go on sending.
-const REFUSED_MAX: Duration = Duration::from_secs(1);
+/// The most connections that may be open without an authorized request. A browser opens six.
+const MAX_UNAUTHORIZED: usize = 32;
+/// How long the computation for one request may take.
+const WORK_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long a write to a client may block. A streamed response is aborted after that.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to keep reading from a client whose request was rejected.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Serves the page and its API on loopback.
 pub struct Server {
     listener: TcpListener,
     port: u16,
-    /// 128 random bits.
+    /// The secret that authorizes API requests: 128 random bits in hexadecimal.
     token: String,
-    opened: Session,
-    /// What stops the work on the last request of each kind.
-    working: Mutex<BTreeMap<String, Weak<AtomicBool>>>,
-    /// Connections without a request of the page, the oldest first. Any user of this computer can open them.
-    silent: Mutex<Vec<Arc<TcpStream>>>,
+    session: Session,
+    /// The stop flag of the latest request to each path.
+    stop_flags: Mutex<BTreeMap<String, Weak<AtomicBool>>>,
+    /// The connections that have not sent an authorized request yet, oldest first. Any local user
+    /// can open such connections, so their number is limited.
+    unauthorized: Mutex<Vec<Arc<TcpStream>>>,
 }
 
 impl Server {
-    /// Port 0 stands for any that is free.
-    pub fn new(opened: Session, port: u16) -> io::Result<Self> {
+    /// Starts listening on `port`, or on any free port if it is 0.
+    pub fn new(session: Session, port: u16) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         let mut bits = [0; 16];
         getrandom::fill(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
@@ -53,17 +56,19 @@ impl Server {
             port: listener.local_addr()?.port(),
             listener,
             token: format!("{:032x}", u128::from_ne_bytes(bits)),
-            opened,
-            working: Mutex::default(),
-            silent: Mutex::default(),
+            session,
+            stop_flags: Mutex::default(),
+            unauthorized: Mutex::default(),
         })
     }
 
-    /// Browsers send no server what comes after `#`.
+    /// Returns the URL to open. The token is in the fragment, which browsers do not send to
+    /// servers.
     pub fn address(&self) -> String {
         format!("http://127.0.0.1:{}/#{}", self.port, self.token)
     }
 
+    /// Accepts and serves connections until the process ends.
     pub fn run(&self) {
         thread::scope(|scope| {
             for stream in self.listener.incoming() {
@@ -71,73 +76,79 @@ impl Server {
                     thread::sleep(Duration::from_millis(10));
                     continue;
                 };
-                let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
-                silent.push(Arc::clone(&stream));
-                if silent.len() > SILENT_MAX {
-                    let _ = silent.remove(0).shutdown(Shutdown::Both);
+                let mut unauthorized = self
+                    .unauthorized
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner);
+                unauthorized.push(Arc::clone(&stream));
+                if unauthorized.len() > MAX_UNAUTHORIZED {
+                    let _ = unauthorized.remove(0).shutdown(Shutdown::Both);
                 }
-                // If the system gives no thread, the connection is closed.
+                // If no thread can be spawned, the client gets no response.
                 let _ = thread::Builder::new().spawn_scoped(scope, move || {
-                    // An error means that the client is gone.
+                    // An error means that the client has disconnected.
                     let _ = self.serve(&stream);
-                    self.forget(&stream);
+                    self.untrack(&stream);
                 });
             }
         });
     }
 
-    /// The connection is not silent any more, or has ended.
-    fn forget(&self, stream: &Arc<TcpStream>) {
-        let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
-        silent.retain(|other| !Arc::ptr_eq(other, stream));
+    /// Stops counting a connection as unauthorized, because it was authorized or has ended.
+    fn untrack(&self, stream: &Arc<TcpStream>) {
+        let mut unauthorized = self
+            .unauthorized
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        unauthorized.retain(|other| !Arc::ptr_eq(other, stream));
     }
 
     fn serve(&self, stream: &Arc<TcpStream>) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        match Request::receive(stream, http::RECEIVE_MAX) {
+        match Request::receive(stream, http::RECEIVE_TIMEOUT) {
             Ok(request) => {
-                let answered = self.answer(&request, stream);
-                let sent =
-                    answered.unwrap_or_else(|(status, errors)| send(stream, status, &errors));
-                // Another thread still reads.
+                let sent = self
+                    .respond(&request, stream)
+                    .unwrap_or_else(|error| send_error(stream, &error));
+                // The watcher thread may still be reading.
                 stream.shutdown(if sent.is_ok() {
                     Shutdown::Write
                 } else {
                     Shutdown::Both
                 })
             }
-            Err((status, reason)) => {
-                let (status, errors) = refusal(status, reason);
-                send(stream, status, &errors)?;
+            Err(http::HttpError { status, reason }) => {
+                send_error(stream, &ApiError::new(status, reason))?;
                 stream.shutdown(Shutdown::Write)?;
-                // What is not read would reset the connection before the client has the answer.
-                http::skip(stream, REFUSED_MAX);
+                // Closing with unread input would reset the connection before the client has read
+                // the response.
+                http::drain(stream, DRAIN_TIMEOUT);
                 Ok(())
             }
         }
     }
 
-    /// Whether the request is for this server, from its own page. Otherwise a foreign page could reach it by pointing its
-    /// name at 127.0.0.1.
-    fn admit(&self, request: &Request) -> Result<(), Refusal> {
+    /// Checks that a request is addressed to this server, comes from its own page, and has the
+    /// token. The `Host` check prevents DNS rebinding.
+    fn authorize(&self, request: &Request) -> Result<(), ApiError> {
         let hosts = ["127.0.0.1", "localhost"].map(|host| format!("{host}:{}", self.port));
-        let is_own = |host: &str| hosts.iter().any(|own| own == host);
-        if !request.header("host").is_some_and(is_own) {
-            return Err(refusal(403, "this server has another name"));
+        let is_this_server = |host: &str| hosts.iter().any(|allowed| allowed == host);
+        if !request.header("host").is_some_and(is_this_server) {
+            return Err(ApiError::new(403, "this server has another name"));
         }
         let origin = request
             .header("origin")
             .map(|origin| origin.strip_prefix("http://"));
-        if !origin.is_none_or(|host| host.is_some_and(is_own)) {
-            return Err(refusal(403, "another page may not ask"));
+        if !origin.is_none_or(|host| host.is_some_and(is_this_server)) {
+            return Err(ApiError::new(403, "another page may not ask"));
         }
-        let given = request.header("x-lbsim-token").unwrap_or_default();
-        // In the same time, wherever they differ.
-        let differ = |sum, (a, b): (u8, u8)| sum | (a ^ b);
-        let is_equal = given.len() == self.token.len()
-            && given.bytes().zip(self.token.bytes()).fold(0, differ) == 0;
+        let token = request.header("x-lbsim-token").unwrap_or_default();
+        // The comparison takes constant time, so that timing does not reveal the token.
+        let accumulate = |sum, (a, b): (u8, u8)| sum | (a ^ b);
+        let is_equal = token.len() == self.token.len()
+            && token.bytes().zip(self.token.bytes()).fold(0, accumulate) == 0;
         if request.path != "/" && !is_equal {
-            return Err(refusal(
+            return Err(ApiError::new(
                 403,
                 "the token is missing: open the address that `lbsim ui` has printed",
             ));
@@ -145,13 +156,15 @@ impl Server {
         Ok(())
     }
 
-    fn answer(
+    /// Handles a request and sends the response. The outer error has not been sent yet. The inner
+    /// result tells whether sending succeeded.
+    fn respond(
         &self,
         request: &Request,
         stream: &Arc<TcpStream>,
-    ) -> Result<io::Result<()>, Refusal> {
-        self.admit(request)?;
-        self.forget(stream);
+    ) -> Result<io::Result<()>, ApiError> {
+        self.authorize(request)?;
+        self.untrack(stream);
         match (request.method.as_str(), request.path.as_str()) {
             ("GET", "/") => {
                 let page = assets::page();
@@ -159,55 +172,67 @@ impl Server {
                     "Content-Security-Policy: {}\r\n",
                     assets::content_security_policy(&page)
                 );
-                let head = http::begin(stream, 200, "text/html; charset=utf-8", &policy);
+                let head = http::write_head(stream, 200, "text/html; charset=utf-8", &policy);
                 Ok(head.and_then(|()| (&**stream).write_all(page.as_bytes())))
             }
-            ("GET", "/choices") => Ok(send(stream, 200, &self.opened.choices())),
+            ("GET", CHOICES_PATH) => Ok(send_json(stream, 200, &self.session.choices())),
             ("POST", path) => {
-                let (executor, watcher) = self.executor(path, stream);
-                let alone = || Err(io::Error::other("there are no other workers"));
-                let answer = match self.opened.answer(path, &request.body, &executor, &alone) {
-                    Ok(Answer::Parts(write)) => {
-                        let head = http::begin(stream, 200, "application/octet-stream", "");
+                let (executor, watcher) = self.start_work(path, stream);
+                let no_peers = || Err(io::Error::other("there are no other workers"));
+                let response = match self
+                    .session
+                    .handle(path, &request.body, &executor, &no_peers)
+                {
+                    Ok(Response::Stream(write)) => {
+                        let head = http::write_head(stream, 200, "application/octet-stream", "");
                         return Ok(head.and_then(|()| write(&executor, &mut &**stream)));
                     }
-                    Ok(Answer::Whole(answer)) => Ok(answer),
-                    Err(refusal) => Err(refusal),
+                    Ok(Response::Json(body)) => Ok(body),
+                    Err(error) => Err(error),
                 };
-                // From here on nobody else may write.
+                // End the watcher first, so that it cannot write an interim response into this one.
                 executor.stop.store(true, Relaxed);
                 let _ = stream.shutdown(Shutdown::Read);
                 let _ = watcher.join();
-                answer.map(|answer| send(stream, 200, &answer))
+                response.map(|body| send_json(stream, 200, &body))
             }
-            _ => Err(refusal(404, "there is no such page")),
+            _ => Err(ApiError::not_found()),
         }
     }
 
-    /// Ends older work of the same kind: a drill goes on beside films. The new executor stops when the client has gone, which
-    /// the thread finds out.
-    fn executor(&self, path: &str, stream: &Arc<TcpStream>) -> (Executor, JoinHandle<()>) {
+    /// Creates the executor for a request, and stops the previous request to the same path.
+    /// Requests to other paths continue, so a drill can run while animations are played.
+    ///
+    /// Also spawns a watcher thread that stops the executor when the client disconnects.
+    fn start_work(&self, path: &str, stream: &Arc<TcpStream>) -> (Executor, JoinHandle<()>) {
         let executor = Executor::new(None);
-        let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
-        working.retain(|_, stop| stop.strong_count() > 0);
-        let older = working.insert(path.to_owned(), Arc::downgrade(&executor.stop));
-        older
+        let mut stop_flags = self
+            .stop_flags
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        stop_flags.retain(|_, stop| stop.strong_count() > 0);
+        let previous = stop_flags.insert(path.to_owned(), Arc::downgrade(&executor.stop));
+        previous
             .and_then(|stop| stop.upgrade())
             .inspect(|stop| stop.store(true, Relaxed));
-        let [is_film, is_drill] = ["/film", "/drill"].map(|own| own == path);
+        let (is_animation, is_drill) = (path == ANIMATION_PATH, path == DRILL_PATH);
         let (stop, stream) = (Arc::clone(&executor.stop), Arc::clone(stream));
         let watcher = thread::spawn(move || {
-            let _ = stream.set_read_timeout(Some(WORK_MAX));
-            let _ = stream.set_write_timeout(Some(UNREAD_MAX));
+            let _ = stream.set_read_timeout(Some(WORK_TIMEOUT));
+            let _ = stream.set_write_timeout(Some(WRITE_TIMEOUT));
             let end = loop {
                 match (&*stream).read(&mut [0; 64]) {
                     Ok(1..) => {}
                     end => break end,
                 }
             };
-            // Who has sent all may still wait. Frames of a film show that all the time; a drill cannot ask between its lines.
-            let waits = || is_film || stop.load(Relaxed) || !is_drill && http::is_there(&stream);
-            if end.is_err() || !waits() {
+            // A client that has closed its sending side may still wait for the response. An
+            // animation notices a disconnect at its next write. A drill cannot probe the client in
+            // the middle of its stream, so it stops.
+            let is_waiting = || {
+                is_animation || stop.load(Relaxed) || !is_drill && http::is_client_waiting(&stream)
+            };
+            if end.is_err() || !is_waiting() {
                 stop.store(true, Relaxed);
             }
         });
@@ -215,8 +240,12 @@ impl Server {
     }
 }
 
-fn send(stream: &TcpStream, status: u16, content: &Value) -> io::Result<()> {
-    http::begin(stream, status, "application/json", "")?;
+fn send_error(stream: &TcpStream, error: &ApiError) -> io::Result<()> {
+    send_json(stream, error.status, &error.body)
+}
+
+fn send_json(stream: &TcpStream, status: u16, content: &Value) -> io::Result<()> {
+    http::write_head(stream, status, "application/json", "")?;
     let mut stream = stream;
     stream.write_all(content.to_string().as_bytes())
 }

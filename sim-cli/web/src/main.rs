@@ -1,10 +1,12 @@
-//! The program inside the web site: standard input has a line with a path, and one with what is asked; standard output gets
-//! a status and the answer, as from the server of `lbsim ui`.
+//! Handles one API request. The static website runs this binary as WebAssembly.
+//!
+//! Standard input has the path on its first line and the JSON body on its second. Further lines come
+//! from the other workers of a drill. Standard output gets the status code and the response body.
 
 use std::io;
 
 fn main() -> io::Result<()> {
-    let line = || io::stdin().lines().next().unwrap_or(Ok(String::new()));
-    let (path, body) = (line()?, line()?);
-    lbsim_web::api::answer_once(&path, &body, &line, io::stdout())
+    let read_line = || io::stdin().lines().next().unwrap_or(Ok(String::new()));
+    let (path, body) = (read_line()?, read_line()?);
+    lbsim_web::api::handle_once(&path, &body, &read_line, io::stdout())
 }

@@ -86,7 +86,7 @@ pub trait Parameters: Settings + Debug + Send + Sync {
 }
 
 macro_rules! registry {
-    ($($module:ident::$parameters:ident as $kind:ident, $about:literal;)*) => {
+    ($($module:ident::$parameters:ident as $kind:ident, $([$origin:literal])? $about:literal;)*) => {
         $(pub use super::$module::$parameters;)*
 
         /// A policy and its parameters.
@@ -99,7 +99,7 @@ macro_rules! registry {
             Custom(CustomPolicy),
         }
 
-        pub const POLICIES: &[(&str, &str)] = &[$((stringify!($module), $about)),*];
+        pub const POLICIES: &[(&str, &str)] = &[$((stringify!($module), concat!($($origin, ": ",)? $about))),*];
 
         impl PolicyConfig {
             pub fn named(name: &str) -> Option<Self> {
@@ -114,6 +114,16 @@ macro_rules! registry {
                     $(Self::$kind(_) => stringify!($module),)*
                     Self::Preset(preset) => preset.name,
                     Self::Custom(policy) => policy.name,
+                }
+            }
+
+            /// Describes how the policy selects a server, without the proxy that it comes from.
+            /// In the list of policies, that origin is the optional text in brackets.
+            pub fn mechanism(&self) -> &'static str {
+                match self {
+                    $(Self::$kind(_) => $about,)*
+                    Self::Preset(preset) => preset.policy.mechanism(),
+                    Self::Custom(policy) => policy.about,
                 }
             }
         }
@@ -150,25 +160,25 @@ registry! {
     round_robin::RoundRobinConfig as RoundRobin, "Eligible servers in turn.";
     two_choices::TwoChoicesConfig as TwoChoices, "The least loaded of a few servers drawn at random.";
     weighted_random::WeightedRandomConfig as WeightedRandom, "An eligible server drawn in proportion to its weight.";
-    smooth_weighted_round_robin::SmoothWeightedRoundRobinConfig as SmoothWeightedRoundRobin, "NGINX's default: weighted turns, evenly spread; weights fall with failures.";
-    edf_weighted_round_robin::EdfWeightedRoundRobinConfig as EdfWeightedRoundRobin, "Envoy's round robin: weighted turns by earliest deadlines.";
-    static_stride::StaticStrideConfig as StaticStride, "gRPC's weighted round robin: turns at fixed strides.";
-    least_request::LeastRequestConfig as LeastRequest, "Envoy's and gRPC's: fewest own requests of a few drawn, or by weight a request.";
-    ring_random::RingRandomConfig as RingRandom, "HAProxy's default from 3.3: the lighter of two drawn from a hash ring, or nobody if it is full.";
-    weighted_two_choices::WeightedTwoChoicesConfig as WeightedTwoChoices, "NGINX's random two: the lighter of two different servers drawn by weight.";
-    least_connections_in_turns::LeastConnectionsInTurnsConfig as LeastConnectionsInTurns, "NGINX's least connections: the fewest own requests by weight of all.";
-    least_time::LeastTimeConfig as LeastTime, "NGINX's least time: own response times by load, in coarse steps.";
-    peak_ewma::PeakEwmaConfig as PeakEwma, "Finagle's and Linkerd's: the lower latency times load of two, quick to see peaks.";
+    smooth_weighted_round_robin::SmoothWeightedRoundRobinConfig as SmoothWeightedRoundRobin, ["NGINX's default"] "weighted turns, evenly spread; weights fall with failures.";
+    edf_weighted_round_robin::EdfWeightedRoundRobinConfig as EdfWeightedRoundRobin, ["Envoy's round robin"] "weighted turns by earliest deadlines.";
+    static_stride::StaticStrideConfig as StaticStride, ["gRPC's weighted round robin"] "turns at fixed strides.";
+    least_request::LeastRequestConfig as LeastRequest, ["Envoy's and gRPC's"] "fewest own requests of a few drawn, or by weight a request.";
+    ring_random::RingRandomConfig as RingRandom, ["HAProxy's default from 3.3"] "the lighter of two drawn from a hash ring, or nobody if it is full.";
+    weighted_two_choices::WeightedTwoChoicesConfig as WeightedTwoChoices, ["NGINX's random two"] "the lighter of two different servers drawn by weight.";
+    least_connections_in_turns::LeastConnectionsInTurnsConfig as LeastConnectionsInTurns, ["NGINX's least connections"] "the fewest own requests by weight of all.";
+    least_time::LeastTimeConfig as LeastTime, ["NGINX's least time"] "own response times by load, in coarse steps.";
+    peak_ewma::PeakEwmaConfig as PeakEwma, ["Finagle's and Linkerd's"] "the lower latency times load of two, quick to see peaks.";
     prequal::PrequalConfig as Prequal, "Prequal: responses to probes, the fastest of those not hot, else the least loaded.";
     c3::C3Config as C3, "C3: of a few the lowest score of response time, service time and estimated queue.";
     join_idle_queue::JoinIdleQueueConfig as JoinIdleQueue, "Join-Idle-Queue: idle servers tell one node each, which sends them its next requests.";
     ring_hash::RingHashConfig as RingHash, "By key: consistent hashing on a ring, with an optional bound on load.";
     maglev::MaglevConfig as Maglev, "By key: Maglev's table, with an optional bound on load.";
-    least_connections::LeastConnectionsConfig as LeastConnections, "HAProxy's least connections: the fewest own requests by weight of all, the next one included.";
-    fast_weighted_round_robin::FastWeightedRoundRobinConfig as FastWeightedRoundRobin, "HAProxy's round robin: weighted turns at fixed distances.";
-    cache_aware::CacheAwareConfig as CacheAware, "smg's and sglang's: the server that had the beginning of the prompt first, unless the load is too uneven.";
+    least_connections::LeastConnectionsConfig as LeastConnections, ["HAProxy's least connections"] "the fewest own requests by weight of all, the next one included.";
+    fast_weighted_round_robin::FastWeightedRoundRobinConfig as FastWeightedRoundRobin, ["HAProxy's round robin"] "weighted turns at fixed distances.";
+    cache_aware::CacheAwareConfig as CacheAware, ["smg's and sglang's"] "the server that had the beginning of the prompt first, unless the load is too uneven.";
     score::ScoreConfig as Score, "The best sum of weighted values: what the server remembers, its queue, own requests and others.";
-    pick_first::PickFirstConfig as PickFirst, "gRPC's default: one server for all requests, another one when it fails.";
+    pick_first::PickFirstConfig as PickFirst, ["gRPC's default"] "one server for all requests, another one when it fails.";
     expression::ExpressionConfig as Expression, "Your own: the lowest value of an expression over what is known of a server.";
     adaptive::AdaptiveConfig as Adaptive, "Available, then below capacity, then fast, from aged heartbeats and own responses. Does not herd.";
 }

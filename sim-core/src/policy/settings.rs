@@ -203,8 +203,13 @@ impl PolicyConfig {
 
     /// The parameters as `key=value` joined by `;`.
     pub fn params(&self) -> String {
+        self.param_list().join(";")
+    }
+
+    /// Returns each parameter as `key=value`, without quotes.
+    pub fn param_list(&self) -> Vec<String> {
         let pairs = self.written().into_iter();
         let pairs = pairs.map(|(key, value)| format!("{key}={value}").replace('"', ""));
-        pairs.collect::<Vec<_>>().join(";")
+        pairs.collect()
     }
 }

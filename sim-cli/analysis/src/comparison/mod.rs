@@ -30,3 +30,6 @@ pub const POLICY_KEY: &str = "policy";
 
 /// The axis of `lbsim compare --traffic`. Its values are multiples of the scenario's load.
 pub const TRAFFIC_KEY: &str = "traffic";
+
+#[cfg(test)]
+mod tests;

@@ -8,21 +8,42 @@ pub use sim_core::base::time::show as duration;
 /// A mean and, if it is known, `±` the half-width of its confidence interval with two digits. A lower bound of a time
 /// [ms] has its unit: `> 5.0 s`.
 pub fn estimate(interval: &Interval, unit: &str) -> String {
+    let EstimateParts { mean, half_width } = estimate_parts(interval, unit);
+    match half_width {
+        Some(half_width) => format!("{mean} ± {half_width}"),
+        None => mean,
+    }
+}
+
+/// The formatted parts of an estimate.
+pub struct EstimateParts {
+    /// The mean, or a lower bound of it.
+    pub mean: String,
+    /// The half-width of the confidence interval, if there is one.
+    pub half_width: Option<String>,
+}
+
+/// Formats an estimate as [`estimate`] does, but keeps the mean and the half-width apart.
+pub fn estimate_parts(interval: &Interval, unit: &str) -> EstimateParts {
     let Interval {
         mean,
         half_width,
         is_lower_bound,
     } = *interval;
-    match half_width {
-        _ if is_lower_bound && mean < 1e3 => format!("> {:.0} ms", mean.floor()),
-        _ if is_lower_bound => format!("> {:.1} s", (mean / 100.0).floor() / 10.0),
+    let (mean, half_width) = match half_width {
+        _ if is_lower_bound && mean < 1e3 => (format!("> {:.0} ms", mean.floor()), None),
+        _ if is_lower_bound => (format!("> {:.1} s", (mean / 100.0).floor() / 10.0), None),
         Some(half_width) if !is_rounding_error(half_width, mean) => {
             let decimals = decimals(half_width, 2);
-            format!("{mean:.decimals$} ± {half_width:.decimals$}")
+            (
+                format!("{mean:.decimals$}"),
+                Some(format!("{half_width:.decimals$}")),
+            )
         }
-        Some(_) => format!("{} ± 0", plain(mean, unit)),
-        None => plain(mean, unit),
-    }
+        Some(_) => (plain(mean, unit), Some("0".to_owned())),
+        None => (plain(mean, unit), None),
+    };
+    EstimateParts { mean, half_width }
 }
 
 /// The same, or `-` if it is unknown.

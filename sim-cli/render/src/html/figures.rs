@@ -1,152 +1,255 @@
-//! What the figures of the page show: numbers, names and their order. `report.js` scales and draws them.
+//! The data of the charts in an HTML report. It is embedded as JSON, and `report.js` draws it.
 
-use serde_json::{Value, json};
-use sim_core::base::time::{MILLISECOND, Nanos, seconds};
-use sim_core::report::Metric;
-use sim_core::report::worst::Part;
-
-use super::Ordered;
-use super::subject::{SHOWN, Subject};
-use crate::format::{chart, number};
 use lbsim_analysis::comparison::{Alternative, Comparison, POLICY_KEY};
+use serde::Serialize;
+use sim_core::base::time::{MILLISECOND, Nanos, seconds};
+use sim_core::config::Scenario;
+use sim_core::report::stability::Verdict;
+use sim_core::report::worst::Part;
+use sim_core::report::{Metric, MetricId, Point};
 
-/// Further metrics are left out once a sweep has so many estimates: they would make the page too long.
-const ESTIMATES_MAX: usize = 10_000;
-/// Parts of the latency axis.
-const PARTS: usize = 94;
-/// Most tiles of a policy, and most faults with a line each.
-const TILES_MAX: usize = 60;
-const FAULTS_MAX: usize = 8;
+use super::context::ReportContext;
+use crate::format::{chart, number};
 
-/// A place for a figure, with its numbers. Without a script it would be empty, so it is hidden until it is drawn.
-fn figure(name: &str, numbers: &Value) -> String {
-    // No text of a file can end the element.
-    let numbers = numbers.to_string().replace('<', "\\u003c");
+/// The most estimates in a line chart. Further metrics are omitted to keep the file small.
+const MAX_ESTIMATES: usize = 10_000;
+
+/// The number of buckets of a latency distribution.
+const LATENCY_BUCKETS: usize = 94;
+
+/// The most tiles in one row of the timeline.
+const MAX_TILES: usize = 60;
+
+/// The most faults that the timeline shows, each on its own line.
+const MAX_FAULTS: usize = 8;
+
+/// Renders a section that holds `data`. `class` tells the script which chart to draw. The section
+/// is hidden until then, so that it leaves no gap in a browser without scripts.
+fn section(class: &str, data: &impl Serialize) -> String {
+    let json = serde_json::to_string(data).expect("chart data has only string keys");
+    // Without `<`, no text from a scenario can close the element.
+    let json = json.replace('<', "\\u003c");
     format!(
-        "<section class=\"{name}\" hidden><script type=\"application/json\">{numbers}</script></section>\n"
+        "<section class=\"{class}\" hidden><script type=\"application/json\">{json}</script></section>\n"
     )
 }
 
-/// Metrics over the axes of a sweep, with a line for each alternative. Empty without an axis.
-pub fn lines(subject: &Subject<'_>, comparison: &Comparison<'_>) -> String {
-    let keys: Vec<&String> = comparison.settings[0]
-        .keys
-        .iter()
-        .map(|(key, _)| key)
-        .collect();
-    if keys.is_empty() && comparison.by == POLICY_KEY {
+#[derive(Serialize)]
+struct LineChart<'c> {
+    /// The keys that distinguish the settings, followed by the compared key.
+    keys: Vec<&'c str>,
+    /// The names of the alternatives.
+    best_first: Vec<&'c str>,
+    /// The name and unit of each metric.
+    metrics: Vec<(&'static str, &'static str)>,
+    points: Vec<LinePoint<'c>>,
+}
+
+#[derive(Serialize)]
+struct LinePoint<'c> {
+    /// The value of each key.
+    values: Vec<&'c str>,
+    /// The mean and half-width of each metric, if it is known.
+    estimates: Vec<Option<(f64, Option<f64>)>>,
+    is_stable: bool,
+}
+
+/// Renders a chart of metrics over the axes of a sweep, with one line per alternative. Returns an
+/// empty string if only the policy varies.
+pub(super) fn line_chart(context: &ReportContext<'_>, comparison: &Comparison<'_>) -> String {
+    let setting_keys = &comparison.settings[0].keys;
+    if setting_keys.is_empty() && comparison.by == POLICY_KEY {
         return String::new();
     }
-    let most = (ESTIMATES_MAX / subject.results.points.len()).max(1);
-    let metrics: Vec<&Metric> = subject.metrics.iter().copied().take(most).collect();
-    let point = |keys: &[(String, String)], alternative: &Alternative<'_>| {
-        let estimate = |metric: &&Metric| alternative.point.estimate(*metric);
-        let estimates = metrics
+    let mut metrics = context.chart_metrics();
+    metrics.truncate((MAX_ESTIMATES / context.results.points.len()).max(1));
+    let mut points = Vec::new();
+    for setting in &comparison.settings {
+        for Alternative { name, point, .. } in &setting.alternatives {
+            let values = setting.keys.iter().map(|(_, value)| value).chain([name]);
+            let estimate = |metric: &&Metric| {
+                let estimate = point.estimate(*metric)?;
+                Some((estimate.mean, estimate.half_width))
+            };
+            points.push(LinePoint {
+                values: values.map(String::as_str).collect(),
+                estimates: metrics.iter().map(estimate).collect(),
+                is_stable: point.verdict() == Some(Verdict::Stable),
+            });
+        }
+    }
+    let keys = setting_keys
+        .iter()
+        .map(|(key, _)| key)
+        .chain([&comparison.by]);
+    let chart = LineChart {
+        keys: keys.map(String::as_str).collect(),
+        best_first: comparison.names_best_first(),
+        metrics: metrics
             .iter()
-            .map(|metric| estimate(metric).map(|e| (e.mean, e.half_width)));
-        json!({
-            "values": keys.iter().map(|(_, value)| value).chain([&alternative.name]).collect::<Vec<_>>(),
-            "estimates": estimates.collect::<Vec<_>>(),
-            "is_stable": alternative.point.verdict_word() == "stable",
-        })
+            .map(|metric| (metric.name, metric.unit))
+            .collect(),
+        points,
     };
-    let points = comparison.settings.iter().flat_map(|setting| {
-        setting
-            .alternatives
-            .iter()
-            .map(|alternative| point(&setting.keys, alternative))
-    });
-    let numbers = json!({
-        "keys": keys.into_iter().chain([&comparison.by]).collect::<Vec<_>>(),
-        "best_first": comparison.names_best_first(),
-        "metrics": metrics.iter().map(|metric| (metric.name, metric.unit)).collect::<Vec<_>>(),
-        "points": points.collect::<Vec<_>>(),
-    });
-    figure("lines", &numbers)
+    section("lines", &chart)
 }
 
-/// The latencies of each policy, all on one axis and one scale of heights. The rows are those of the table.
-pub fn shapes(ordered: &Ordered<'_>) -> String {
-    let latencies = ordered
+/// Positions on the latency axis run from 0 to 1.
+#[derive(Serialize)]
+struct Distributions {
+    /// The position and label of each tick.
+    marks: Vec<(f64, String)>,
+    rows: Vec<Distribution>,
+}
+
+#[derive(Serialize)]
+struct Distribution {
+    /// The height of each bucket, from 0 to 1.
+    heights: Vec<f64>,
+    /// The position of the median.
+    p50: Option<f64>,
+    /// The position of the 99th percentile.
+    p99: Option<f64>,
+    /// The error rate in whole percent.
+    failed: Option<f64>,
+}
+
+/// Renders the latency distribution of each alternative, all on the same scale. `alternatives` must
+/// be in the order of the table's rows. Returns an empty string if no latency was recorded.
+pub(super) fn latency_distributions(alternatives: &[&Alternative<'_>]) -> String {
+    let histograms: Vec<_> = alternatives
         .iter()
-        .map(|(policy, _)| policy.point.latency().to_histogram());
-    let latencies: Vec<_> = latencies.collect();
-    let Some(axis) = chart::axis(latencies.iter()) else {
+        .map(|alternative| alternative.point.latency().to_histogram())
+        .collect();
+    let Some(axis) = chart::axis(histograms.iter()) else {
         return String::new();
     };
-    let shares = latencies
+    let shares: Vec<Vec<f64>> = histograms
         .iter()
-        .map(|latency| chart::shares(latency, &axis, PARTS));
-    let shares: Vec<Vec<f64>> = shares.collect();
+        .map(|histogram| chart::shares(histogram, &axis, LATENCY_BUCKETS))
+        .collect();
     let highest = chart::highest(&shares);
-    let row = |((policy, _), shares): (&(&Alternative<'_>, _), &Vec<f64>)| {
-        // Square roots: one request in a hundred can still be seen.
-        let height = |share: &f64| (1e3 * (share / highest).min(1.0).sqrt()).round() / 1e3;
-        let [answered, p99_ms, p50_ms] = SHOWN.map(|metric| policy.point.mean(metric));
-        let [p99, p50] =
-            [p99_ms, p50_ms].map(|ms| ms.map(|ms| axis.place(ms * MILLISECOND as f64)));
-        let failed = answered.map(|share| (100.0 * (1.0 - share)).round());
-        let heights = shares.iter().map(height).collect::<Vec<_>>();
-        json!({ "heights": heights, "p50": p50, "p99": p99, "failed": failed })
+    // The square root keeps a bucket with 1% of the requests visible.
+    let height = |share: &f64| (1e3 * (share / highest).min(1.0).sqrt()).round() / 1e3;
+    let row = |(Alternative { point, .. }, shares): (&Alternative<'_>, &Vec<f64>)| {
+        let position = |id: MetricId| Some(axis.place(point.mean(id)? * MILLISECOND as f64));
+        let success_rate = point.mean(MetricId::SuccessRate);
+        Distribution {
+            heights: shares.iter().map(height).collect(),
+            p50: position(MetricId::LatencyMsP50),
+            p99: position(MetricId::LatencyMsP99),
+            failed: success_rate.map(|rate| (100.0 * (1.0 - rate)).round()),
+        }
     };
-    let rows = ordered.iter().zip(&shares).map(row).collect::<Vec<_>>();
-    let marks = axis
-        .labelled()
-        .map(|mark| (axis.place(mark), number::duration(mark as Nanos)));
-    figure(
-        "shapes",
-        &json!({ "marks": marks.collect::<Vec<_>>(), "rows": rows }),
-    )
+    let tick = |tick_ns| (axis.place(tick_ns), number::duration(tick_ns as Nanos));
+    let distributions = Distributions {
+        marks: axis.labelled().map(tick).collect(),
+        rows: alternatives.iter().copied().zip(&shares).map(row).collect(),
+    };
+    section("shapes", &distributions)
 }
 
-/// When requests were slow or failed: tiles for parts of the run. Empty without a time series.
-pub fn time(subject: &Subject<'_>, ordered: &Ordered<'_>) -> String {
-    let Some(scenario) = subject.scenario() else {
+#[derive(Serialize)]
+struct Timeline<'c> {
+    rows: Vec<TimelineRow<'c>>,
+    faults: Vec<FaultLabel>,
+    /// The time that one tile covers.
+    tile_s: f64,
+    end_s: f64,
+    warmup_s: f64,
+    /// Whether the fleet is autoscaled, so that the number of servers is worth showing.
+    is_scaled: bool,
+}
+
+#[derive(Serialize)]
+struct TimelineRow<'c> {
+    policy: &'c str,
+    tiles: Vec<Tile>,
+}
+
+/// One stretch of time, over all replications.
+#[derive(Serialize)]
+struct Tile {
+    p99_ms: f64,
+    /// The error rate, from 0 to 1.
+    failed: f64,
+    /// The highest number of servers.
+    servers: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum FaultLabel {
+    Scheduled {
+        text: String,
+        from_s: f64,
+        /// `None` if the fault lasts until the end.
+        for_s: Option<f64>,
+    },
+    Random {
+        text: String,
+    },
+}
+
+/// Renders a timeline that shows when requests were slow or failed, with one row of tiles per
+/// alternative. Returns an empty string if the runs have no time series.
+pub(super) fn timeline(context: &ReportContext<'_>, alternatives: &[&Alternative<'_>]) -> String {
+    let Some(scenario) = context.scenario() else {
         return String::new();
     };
-    let runs = ordered
+    let runs = alternatives
         .iter()
-        .flat_map(|(policy, _)| policy.point.details());
+        .flat_map(|alternative| alternative.point.details());
     let bins = runs.map(|run| run.series.len()).max().unwrap_or(0);
     if bins == 0 {
         return String::new();
     }
-    let together = bins.div_ceil(TILES_MAX);
-    let row = |(policy, _): &(&Alternative<'_>, _)| {
-        let tile = |first: usize| {
-            let runs = || policy.point.details();
-            let bins = || runs().flat_map(|run| run.series.iter().skip(first).take(together));
-            let (part, servers) = (Part::new(bins()), bins().map(|bin| bin.servers).max());
-            let p99_ms = part.p99_ns / MILLISECOND as f64;
-            json!({ "p99_ms": p99_ms, "failed": part.counts.failed_share(), "servers": servers })
-        };
-        let tiles = (0..bins).step_by(together).map(tile).collect::<Vec<_>>();
-        json!({ "policy": policy.name, "tiles": tiles })
+    let bins_per_tile = bins.div_ceil(MAX_TILES);
+    let rows = alternatives.iter().map(|alternative| TimelineRow {
+        policy: &alternative.name,
+        tiles: (0..bins)
+            .step_by(bins_per_tile)
+            .map(|first_bin| tile(alternative.point, first_bin, bins_per_tile))
+            .collect(),
+    });
+    let bin_s = seconds(scenario.engine.sample_interval_ns);
+    let timeline = Timeline {
+        rows: rows.collect(),
+        faults: fault_labels(scenario),
+        tile_s: bins_per_tile as f64 * bin_s,
+        end_s: bins as f64 * bin_s,
+        warmup_s: seconds(scenario.warmup_ns),
+        is_scaled: scenario.is_scaled(),
     };
-    let fault = |(number, text): (usize, String)| {
-        // The last text is about random faults, which have no times.
-        let Some(fault) = scenario.faults.get(number) else {
-            return json!({ "text": text });
-        };
-        let [from_s, for_s] = [Some(fault.at_ns), fault.for_ns].map(|time| time.map(seconds));
-        // The axis shows when a fault begins.
-        let text = text.split_once(": ").map_or(&*text, |(_, what)| what);
-        json!({ "text": text, "from_s": from_s, "for_s": for_s })
+    section("time", &timeline)
+}
+
+fn tile(point: &Point, first_bin: usize, bin_count: usize) -> Tile {
+    let bins = || {
+        let runs = point.details();
+        runs.flat_map(|run| run.series.iter().skip(first_bin).take(bin_count))
     };
-    let faults = scenario
+    let summary = Part::new(bins());
+    Tile {
+        p99_ms: summary.p99_ns / MILLISECOND as f64,
+        failed: summary.counts.failed_share(),
+        servers: bins().map(|bin| bin.servers).max(),
+    }
+}
+
+fn fault_labels(scenario: &Scenario) -> Vec<FaultLabel> {
+    // The text omits the start time, because the axis shows it.
+    let scheduled = scenario.faults.iter().enumerate();
+    let scheduled = scheduled.map(|(index, fault)| FaultLabel::Scheduled {
+        text: fault.describe_effect(scenario, index),
+        from_s: seconds(fault.at_ns),
+        for_s: fault.for_ns.map(seconds),
+    });
+    // The description of random faults follows those of the scheduled ones.
+    let random = scenario
         .describe_faults()
         .into_iter()
-        .take(FAULTS_MAX)
-        .enumerate()
-        .map(fault);
-    let step_s = seconds(scenario.engine.sample_interval_ns);
-    let numbers = json!({
-        "rows": ordered.iter().map(row).collect::<Vec<_>>(),
-        "faults": faults.collect::<Vec<_>>(),
-        "tile_s": together as f64 * step_s,
-        "end_s": bins as f64 * step_s,
-        "warmup_s": seconds(scenario.warmup_ns),
-        "is_scaled": scenario.is_scaled(),
-    });
-    figure("time", &numbers)
+        .skip(scenario.faults.len());
+    let random = random.map(|text| FaultLabel::Random { text });
+    scheduled.chain(random).take(MAX_FAULTS).collect()
 }

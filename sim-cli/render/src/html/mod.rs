@@ -1,11 +1,14 @@
-//! `--html`: results as a page in one file, for people without lbsim.
+//! Writes the reports of `--html`: self-contained pages that can be read without lbsim.
+//!
+//! Sentences and tables are rendered here and need no script. Charts are embedded as JSON, which
+//! `report.js` draws. Animations are embedded as compressed data for the player in `player/`.
 
 pub mod bundle;
+mod context;
 mod drill;
-mod figures; // the numbers of what the page draws
-mod policies; // a row for each policy, with its latencies
-mod settings; // a row for each setting of a sweep
-mod subject; // what the page is about // accidents, and what helps
+mod figures;
+mod ranking_table;
+mod sweep_table;
 
 use std::path::Path;
 
@@ -14,106 +17,134 @@ use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::{StoreError, failed};
 use bench_harness::files::{begin, check_replaceable, write_whole};
 use bench_harness::folder::{points_csv, runs_csv};
+use lbsim_analysis::comparison::{
+    Alternative, Comparison, Grade, POLICY_KEY, RankingMetric, Standing, compare, comparison_key,
+    rank_all_settings,
+};
 use sim_core::base::time::show;
 use sim_core::config::Scenario;
-use sim_core::report::MetricId;
-use sim_core::report::Results;
 use sim_core::report::stability::FAILED_LEAST;
+use sim_core::report::{MetricId, Results};
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
+use self::context::ReportContext;
 pub use self::drill::write_drill;
-use self::subject::Subject;
 use crate::error::CliError;
 use crate::format::number::{self, count, counted};
-use crate::text::comparison as comparison_text;
-use crate::text::run as summary;
-use lbsim_analysis::comparison::{
-    Alternative, Comparison, Grade, POLICY_KEY, RankingMetric, Setting, Standing, compare,
-    comparison_key, rank_all_settings,
-};
+use crate::text;
 
-/// The share of requests with an answer.
-const ANSWERED: MetricId = MetricId::SuccessRate;
-/// Longest table of numbers that becomes part of the page [bytes].
-const NUMBERS_MAX: usize = 300_000;
+/// The largest CSV table that is embedded in a report, in bytes.
+const MAX_CSV_BYTES: usize = 300_000;
 
-/// Largest page [bytes]: mail servers take it, and browsers show it at once.
+/// The size in bytes up to which animations are added to a report. A file of this size can be sent
+/// by email, and opens without delay.
 const PAGE_MAX: usize = 1_000_000;
-/// Of that, for styles and scripts.
+
+/// The approximate size of the styles and scripts of a report with an animation, in bytes.
 const PLAYER: usize = 70_000;
 
-const START: &str = "<!doctype html>";
+/// The start of every report. An existing file is replaced only if it starts with this too.
+const DOCTYPE: &str = "<!doctype html>";
 
+/// The start of the element in which `report.js` plays an animation.
 const STAGE: &str = "<div class=\"stage\"";
-const SCRIPTS: &str =
+
+const PLAYER_SCRIPTS: &str =
     "<script src=\"picture.js\"></script>\n<script src=\"animation.js\"></script>\n";
 
-/// Makes the film of a scenario, packed with gzip; `None` if there can be none.
+/// Simulates a scenario and returns its gzip-compressed animation, or `None` if that is impossible.
 type MakeFilm<'a> = dyn Fn(&Scenario) -> Option<Vec<u8>> + 'a;
 
-/// The alternatives of the only setting, in the order of the rows, with their classes.
-type Ordered<'c> = Vec<(&'c Alternative<'c>, &'static str)>;
-/// Names of alternatives, the best first, with the classes of their colours.
-type Names<'c> = Vec<(&'c str, String)>;
+/// The name of an alternative, with the CSS class that gives it its color throughout the report.
+struct ColoredName<'c> {
+    name: &'c str,
+    class: String,
+}
 
-/// Checks, before anything is simulated, that the page can be written. It replaces other pages only.
+/// Checks that a report can be written to `file`, and creates its directory. Call this before the
+/// simulation, so that a wrong path does not waste it.
 pub fn check(file: &Path) -> Result<(), CliError> {
-    check_replaceable(file, START)?;
-    let folder = file.parent().unwrap_or(Path::new(""));
-    std::fs::create_dir_all(folder).map_err(failed("write", file))?;
+    check_replaceable(file, DOCTYPE)?;
+    let directory = file.parent().unwrap_or(Path::new(""));
+    std::fs::create_dir_all(directory).map_err(failed("write", file))?;
     Ok(begin(file).map(drop)?)
 }
 
-/// Writes the page: whole, or not at all. The judge and the key to compare are those of `lbsim compare`.
+/// Writes the report of a scenario or a sweep to `file`, atomically.
+///
+/// `notes` is plain text that explains the results. `by` is the key to compare, as in
+/// [`comparison_key`]. Without `make_animation`, the report has no animation.
 pub fn write(
     file: &Path,
     results: &Results,
     notes: &str,
-    judge: RankingMetric,
+    ranked_on: RankingMetric,
     by: Option<&str>,
-    film: Option<&MakeFilm<'_>>,
+    make_animation: Option<&MakeFilm<'_>>,
 ) -> Result<(), StoreError> {
     let by = comparison_key(results, by).unwrap_or(POLICY_KEY);
-    let page = page(&Subject::new(results, notes, judge), by, film);
+    let context = ReportContext {
+        results,
+        notes,
+        ranked_on,
+    };
+    let page = render_page(&context, by, make_animation);
     write_whole(file, |file| file.write_all(page.as_bytes()))
 }
 
-fn page(subject: &Subject<'_>, by: &str, make_film: Option<&MakeFilm<'_>>) -> String {
-    let comparison = &rank_all_settings(subject.results, by, subject.judge);
-    let lines = figures::lines(subject, comparison);
-    let (names, figures): (Names, _) = if let [setting] = &comparison.settings[..] {
-        let ordered = ordered(setting);
-        let names = ordered
-            .iter()
-            .map(|(other, class)| (&other.name[..], (*class).to_owned()));
-        let table = policies::table(subject, &ordered, by);
-        let (shapes, time) = (figures::shapes(&ordered), figures::time(subject, &ordered));
-        (names.collect(), [lines, table, shapes, time].concat())
+fn render_page(
+    context: &ReportContext<'_>,
+    by: &str,
+    make_animation: Option<&MakeFilm<'_>>,
+) -> String {
+    let comparison = &rank_all_settings(context.results, by, context.ranked_on);
+    let mut figures = figures::line_chart(context, comparison);
+    // The alternatives, best first.
+    let mut names = Vec::new();
+    if let [setting] = &comparison.settings[..] {
+        let graded = setting.graded();
+        let alternatives: Vec<_> = graded.iter().map(|(alternative, _)| *alternative).collect();
+        names.extend(graded.iter().map(|(alternative, grade)| ColoredName {
+            name: &alternative.name,
+            class: grade_class(*grade).to_owned(),
+        }));
+        figures += &ranking_table::table(context, &graded, by);
+        figures += &figures::latency_distributions(&alternatives);
+        figures += &figures::timeline(context, &alternatives);
     } else {
-        let names = comparison.names_best_first().into_iter().enumerate();
-        let names = names
-            .map(|(line, name)| (name, format!("c{line}")))
-            .collect();
-        let table = settings::table(subject, comparison, &names);
-        (names, lines + &table)
-    };
-    let answer = answer(subject, comparison, &names);
-    let head = format!("{}\n{answer}\n{}{figures}", about(subject), notes(subject));
-    let rest = [files, made_with, numbers]
-        .map(|part| part(subject))
-        .concat();
-    let room = PAGE_MAX.saturating_sub(head.len() + rest.len());
-    let film = make_film.map_or_else(String::new, |make| film(subject, make, &names, room));
-    document(&subject.results.name, &(head + &film + &rest))
+        let best_first = comparison.names_best_first().into_iter().enumerate();
+        names.extend(best_first.map(|(index, name)| ColoredName {
+            name,
+            class: format!("c{index}"),
+        }));
+        figures += &sweep_table::table(context, comparison, &names);
+    }
+    let top = format!(
+        "{}\n{}\n{}{figures}",
+        overview(context),
+        headline(context, comparison, &names),
+        notes_section(context)
+    );
+    let bottom = inputs_section(context) + &reproduction_section(context) + &csv_section(context);
+    let free_bytes = PAGE_MAX.saturating_sub(top.len() + bottom.len());
+    let animation = make_animation.map_or_else(String::new, |make_animation| {
+        animation_section(context, make_animation, &names, free_bytes)
+    });
+    document(&context.results.name, &(top + &animation + &bottom))
 }
 
-/// The page with its styles and scripts. It can load and run nothing else.
-fn document(name: &str, body: &str) -> String {
-    let name = escape(name);
-    let player = if body.contains(STAGE) { SCRIPTS } else { "" };
+/// Wraps `body` in a complete document with inline styles and scripts. Its content security policy
+/// lets it load and run nothing else. The player is included only if `body` has an animation.
+fn document(title: &str, body: &str) -> String {
+    let title = escape(title);
+    let player = if body.contains(STAGE) {
+        PLAYER_SCRIPTS
+    } else {
+        ""
+    };
     let document = format!(
         "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{name}: lbsim report</title>\n<link rel=\"stylesheet\" href=\"animation.css\">\n\
+         <title>{title}: lbsim report</title>\n<link rel=\"stylesheet\" href=\"animation.css\">\n\
          <style>{}</style>\n</head>\n<body><main>\n{body}</main>\n\
          {player}<script>{}</script>\n</body></html>\n",
         include_str!("report.css"),
@@ -122,53 +153,50 @@ fn document(name: &str, body: &str) -> String {
     let document = inline_assets(&document, &PLAYER_ASSETS);
     let policy = content_security_policy(&document);
     format!(
-        "{START}\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+        "{DOCTYPE}\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta http-equiv=\"Content-Security-Policy\" content=\"{policy}\">\n{document}"
     )
 }
 
-/// The best policy beside the one that is furthest from it, on the same requests.
-fn film(subject: &Subject<'_>, make: &MakeFilm<'_>, names: &Names<'_>, room: usize) -> String {
-    let points = &subject.results.points;
-    let (first, last) = (names[0].0, names[names.len() - 1].0);
-    let sides = if names.len() > 1 {
-        vec![last, first]
-    } else {
-        vec![first]
+/// Renders an animation of the worst and the best policy side by side, or a note if the animation
+/// does not fit into `free_bytes`.
+fn animation_section(
+    context: &ReportContext<'_>,
+    make_animation: &MakeFilm<'_>,
+    best_first: &[ColoredName<'_>],
+    free_bytes: usize,
+) -> String {
+    let sides = match best_first {
+        [best, .., worst] => vec![worst, best],
+        single => single.iter().collect(),
     };
-    let side = |side: &str| points.iter().find(|point| point.policy == side);
     let policies = sides
         .into_iter()
-        .filter_map(side)
+        .filter_map(|side| context.point_of(side.name))
         .map(|point| point.config().clone())
         .collect();
-    let film = make(&Scenario {
+    let animation = make_animation(&Scenario {
         policies,
-        ..Scenario::clone(&points[0].scenario)
+        ..Scenario::clone(&context.results.points[0].scenario)
     });
-    let film = film.map(|film| STANDARD.encode(film));
-    match film.filter(|film| film.len() + PLAYER < room) {
-        Some(film) => format!(
+    let base64 = animation.map(|animation| STANDARD.encode(animation));
+    match base64.filter(|base64| base64.len() + PLAYER < free_bytes) {
+        Some(base64) => format!(
             "<section hidden><h2>The run as a film</h2>\n<p>Replication 0. Each square is a request at a server.</p>\n\
-             {STAGE}></div><script type=\"text/plain\">{film}</script></section>\n"
+             {STAGE}></div><script type=\"text/plain\">{base64}</script></section>\n"
         ),
         None => "<p class=\"note\">The film of this run is too long for a page: <code>lbsim ui</code> plays it.</p>\n"
             .to_owned(),
     }
 }
 
-fn about(subject: &Subject<'_>) -> String {
-    let results = subject.results;
-    let mut texts = vec![format!("<strong>{}</strong>", escape(&results.name))];
-    if let Some(scenario) = subject.scenario() {
-        let Scenario {
-            nodes,
-            duration_ns,
-            policies,
-            ..
-        } = scenario;
+/// Renders the line above the title: the name, and the size of the fleet or of the sweep.
+fn overview(context: &ReportContext<'_>) -> String {
+    let results = context.results;
+    let mut parts = vec![format!("<strong>{}</strong>", escape(&results.name))];
+    if let Some(scenario) = context.scenario() {
         let servers = counted(scenario.configured_count().into(), "server");
-        let nodes = counted(nodes.count.into(), "load balancer");
+        let balancers = counted(scenario.nodes.count.into(), "load balancer");
         let rate = scenario.offered_per_s().map_or_else(String::new, |rate| {
             let load = 100.0 * rate / scenario.capacity_per_s();
             format!(
@@ -176,102 +204,106 @@ fn about(subject: &Subject<'_>) -> String {
                 count(rate.round())
             )
         });
-        texts.push(format!("{servers}, {nodes}, {rate}{}", show(*duration_ns)));
-        if policies.len() > 1 {
+        let duration = show(scenario.duration_ns);
+        parts.push(format!("{servers}, {balancers}, {rate}{duration}"));
+        let policies = scenario.policies.len();
+        if policies > 1 {
             let runs = counted(results.replications() as u64, "run");
-            texts.push(format!(
-                "{} policies, the same requests, {runs} each",
-                policies.len()
+            parts.push(format!(
+                "{policies} policies, the same requests, {runs} each"
             ));
         }
     } else {
-        let [points, runs] = [
-            (results.points.len(), "point"),
-            (results.runs().count(), "run"),
-        ]
-        .map(|(count, noun)| counted(count as u64, noun));
-        texts.push(format!("{points}, {runs}"));
+        let points = counted(results.points.len() as u64, "point");
+        let runs = counted(results.runs().count() as u64, "run");
+        parts.push(format!("{points}, {runs}"));
     }
-    let texts = texts.iter().map(|text| format!("<span>{text}</span>"));
-    format!("<p class=\"top\">{}</p>", texts.collect::<String>())
+    let spans = parts.iter().map(|part| format!("<span>{part}</span>"));
+    format!("<p class=\"top\">{}</p>", spans.collect::<String>())
 }
 
-/// The sentence with which the command begins on the terminal. Its first part is the title.
-fn answer(subject: &Subject<'_>, comparison: &Comparison<'_>, names: &Names<'_>) -> String {
-    let Ok(compared) = compare(subject.results, &comparison.by, subject.judge) else {
-        // There is one policy.
-        let answer = summary::answer(subject.results, subject.judge);
-        return format!("<h1>{}</h1>", coloured(answer.trim_end(), names));
+/// Renders the headline that the command also prints. Its first clause becomes the title.
+fn headline(
+    context: &ReportContext<'_>,
+    all_settings: &Comparison<'_>,
+    names: &[ColoredName<'_>],
+) -> String {
+    let Ok(comparison) = compare(context.results, &all_settings.by, context.ranked_on) else {
+        // There is only one alternative.
+        let summary = text::run::answer(context.results, context.ranked_on);
+        return format!("<h1>{}</h1>", colorize(summary.trim_end(), names));
     };
-    let clauses = comparison_text::headline_clauses(&compared);
-    let (judge, title, rest) = (
-        subject.judge.metric.name,
-        &clauses[0],
-        &clauses[1..].join("; "),
-    );
-    let best = match &comparison.settings[..] {
-        [setting] if setting.capacity_curve().is_none() => figures(subject, setting.ranked()[0]),
+    let clauses = text::comparison::headline_clauses(&comparison);
+    let top_metrics = match &all_settings.settings[..] {
+        [setting] if setting.capacity_curve().is_none() => {
+            key_metrics(context, setting.ranked()[0])
+        }
         _ => String::new(),
     };
-    let rest = if rest.is_empty() {
-        rest.to_owned()
-    } else {
-        format!(": {}", coloured(rest, names))
+    let details = match &clauses[1..] {
+        [] => String::new(),
+        details => format!(": {}", colorize(&details.join("; "), names)),
     };
     format!(
-        "<h1>{}{}</h1>\n<p class=\"lead\"><code>{judge}</code>{rest}</p>",
-        coloured(title, names),
-        escape(&best)
+        "<h1>{}{}</h1>\n<p class=\"lead\"><code>{}</code>{details}</p>",
+        colorize(&clauses[0], names),
+        escape(&top_metrics),
+        context.ranked_on.metric.name
     )
 }
 
-/// How well the best alternative does: first how many requests get no answer, then the judge if it can be compared.
-fn figures(subject: &Subject<'_>, best: &Alternative<'_>) -> String {
-    let metric = subject.judge.metric;
-    let answered = best
-        .point
-        .mean(ANSWERED)
-        .filter(|_| metric.name != ANSWERED.name());
-    let failed = answered
-        .map(|answered| 1.0 - answered)
-        .filter(|failed| *failed > FAILED_LEAST);
-    let failed = failed.map(|failed| format!("{} get no answer", number::percent(failed, failed)));
-    let judged = best
-        .estimate
-        .filter(|_| best.standing == Standing::Best)
-        .map(|estimate| {
-            let [mean, _] = policies::value(subject, metric, estimate);
-            let others = if failed.is_some() && metric.unit == "ms" {
-                "of the others "
-            } else {
-                ""
-            };
-            format!("{others}{} {mean}", policies::meaning(metric))
-        });
-    let figures: Vec<String> = failed.into_iter().chain(judged).collect();
-    if figures.is_empty() {
+/// Formats the end of the title: the error rate of the top alternative if it is notable, and its
+/// value of the ranking metric if it is the winner.
+fn key_metrics(context: &ReportContext<'_>, top: &Alternative<'_>) -> String {
+    let metric = context.ranked_on.metric;
+    let is_ranked_on_success = metric.id == MetricId::SuccessRate && metric.scope.is_none();
+    let mut parts = Vec::new();
+    let error_rate = (top.point.mean(MetricId::SuccessRate))
+        .map(|success_rate| 1.0 - success_rate)
+        .filter(|error_rate| *error_rate > FAILED_LEAST && !is_ranked_on_success);
+    if let Some(error_rate) = error_rate {
+        parts.push(format!(
+            "{} get no answer",
+            number::percent(error_rate, error_rate)
+        ));
+    }
+    if let Some(estimate) = top.estimate.filter(|_| top.standing == Standing::Best) {
+        let mean = ranking_table::format_value(context, metric, estimate).mean;
+        let qualifier = if error_rate.is_some() && metric.unit == "ms" {
+            "of the others "
+        } else {
+            ""
+        };
+        parts.push(format!(
+            "{qualifier}{} {mean}",
+            ranking_table::metric_label(metric)
+        ));
+    }
+    if parts.is_empty() {
         String::new()
     } else {
-        format!(": {}", figures.join(", "))
+        format!(": {}", parts.join(", "))
     }
 }
 
-/// The text with the names of alternatives in their colours.
-fn coloured(text: &str, names: &Names<'_>) -> String {
-    let is_part = |letter: char| letter.is_alphanumeric() || "_-.".contains(letter);
-    let words = text.split_inclusive(|letter| !is_part(letter)).map(|word| {
-        let name = word.trim_end_matches(|letter| !is_part(letter));
-        let (name, rest) = (escape(name), escape(&word[name.len()..]));
-        match names.iter().find(|(known, _)| *known == name) {
-            Some((_, class)) => format!("<b class=\"{class}\">{name}</b>{rest}"),
-            None => name + &rest,
+/// Escapes `text`, and highlights each word that is the name of an alternative in its color.
+fn colorize(text: &str, names: &[ColoredName<'_>]) -> String {
+    let is_separator = |c: char| !c.is_alphanumeric() && !"_-.".contains(c);
+    let pieces = text.split_inclusive(is_separator).map(|piece| {
+        let word = piece.trim_end_matches(is_separator);
+        let (word, separator) = (escape(word), escape(&piece[word.len()..]));
+        match names.iter().find(|colored| colored.name == word) {
+            Some(ColoredName { class, .. }) => {
+                format!("<b class=\"{class}\">{word}</b>{separator}")
+            }
+            None => word + &separator,
         }
     });
-    words.collect()
+    pieces.collect()
 }
 
-fn notes(subject: &Subject<'_>) -> String {
-    let notes = subject.notes.trim_end();
+fn notes_section(context: &ReportContext<'_>) -> String {
+    let notes = context.notes.trim_end();
     if notes.is_empty() {
         return String::new();
     }
@@ -281,42 +313,40 @@ fn notes(subject: &Subject<'_>) -> String {
     )
 }
 
-fn files(subject: &Subject<'_>) -> String {
-    let Results { name, inputs, .. } = subject.results;
-    let file = |name: &str, text: &str| {
+/// Renders the text of the scenario file and, if there is one, of the sweep file.
+fn inputs_section(context: &ReportContext<'_>) -> String {
+    let Results { name, inputs, .. } = context.results;
+    let listing = |file_name: &str, text: &str| {
         format!(
             "<h3><code>{}</code></h3>\n<pre>{}</pre>\n",
-            escape(name),
+            escape(file_name),
             escape(text.trim_end())
         )
     };
-    let own = format!("{name}.toml");
-    let files = match &inputs.sweep {
+    let file_name = format!("{name}.toml");
+    let listings = match &inputs.sweep {
         Some(sweep) => {
-            let base = sweep.parse::<toml::Table>().unwrap_or_default();
-            let base = base
-                .get("base")
-                .and_then(toml::Value::as_str)
-                .unwrap_or_default();
-            file(&own, sweep) + &file(base, &inputs.scenario)
+            let table = sweep.parse::<toml::Table>().unwrap_or_default();
+            let base = table.get("base").and_then(toml::Value::as_str);
+            listing(&file_name, sweep) + &listing(base.unwrap_or_default(), &inputs.scenario)
         }
-        None => file(&own, &inputs.scenario),
+        None => listing(&file_name, &inputs.scenario),
     };
-    format!("<section><h2>Scenario</h2>\n{files}</section>\n")
+    format!("<section><h2>Scenario</h2>\n{listings}</section>\n")
 }
 
-/// Version, seed, and the command that gives the same results.
-fn made_with(subject: &Subject<'_>) -> String {
+/// Renders the version, the seed and the command that reproduce the results.
+fn reproduction_section(context: &ReportContext<'_>) -> String {
     let Results {
         name,
         inputs,
         points,
         ..
-    } = subject.results;
+    } = context.results;
     let overrides = inputs
         .overrides
         .iter()
-        .map(|(key, value)| format!(" --set {}", quoted(&format!("{key}={value}"))));
+        .map(|(key, value)| format!(" --set {}", shell_quote(&format!("{key}={value}"))));
     let overrides = overrides.collect::<String>();
     let command = if inputs.sweep.is_some() {
         format!("lbsim sweep {name}.toml{overrides} --out out/{name} --html report.html")
@@ -338,63 +368,44 @@ fn made_with(subject: &Subject<'_>) -> String {
     )
 }
 
-/// An argument as a shell reads it.
-fn quoted(argument: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-.,:/=%+@".contains(letter);
-    if argument.chars().all(is_plain) {
+/// Quotes an argument for a POSIX shell, if it needs quotes.
+fn shell_quote(argument: &str) -> String {
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || "_-.,:/=%+@".contains(c);
+    if argument.chars().all(is_safe) {
         return argument.to_owned();
     }
     format!("'{}'", argument.replace('\'', "'\\''"))
 }
 
-/// The table that has all numbers: of a sweep its points, else the runs.
-fn numbers(subject: &Subject<'_>) -> String {
-    let mut text = Vec::new();
-    let (name, written) = match subject.scenario() {
-        None => ("points.csv", points_csv(subject.results, &mut text)),
-        Some(_) => ("runs.csv", runs_csv(subject.results, &mut text)),
+/// Renders all metrics as CSV: `points.csv` for a sweep, and `runs.csv` for a scenario.
+fn csv_section(context: &ReportContext<'_>) -> String {
+    let mut csv = Vec::new();
+    let (name, written) = match context.scenario() {
+        None => ("points.csv", points_csv(context.results, &mut csv)),
+        Some(_) => ("runs.csv", runs_csv(context.results, &mut csv)),
     };
-    written.expect("memory takes it");
-    let content = if text.len() <= NUMBERS_MAX {
-        format!("<pre>{}</pre>", escape(&String::from_utf8_lossy(&text)))
+    written.expect("writing to a Vec cannot fail");
+    let content = if csv.len() <= MAX_CSV_BYTES {
+        format!("<pre>{}</pre>", escape(&String::from_utf8_lossy(&csv)))
     } else {
         format!("<p>They are too many for this page: see {name} in the folder of the results.</p>")
     };
     format!("<details><summary>Numbers as CSV: {name}</summary>{content}</details>\n")
 }
 
-/// Returns the alternatives of a setting in the order of the table's rows, with their CSS classes.
-fn ordered<'c>(setting: &'c Setting<'_>) -> Ordered<'c> {
-    let class = |grade| match grade {
+/// Returns the class in `report.css` that colors an alternative of this grade.
+const fn grade_class(grade: Grade) -> &'static str {
+    match grade {
         Grade::Good => "good",
         Grade::Fair => "other",
         Grade::Bad => "bad",
-    };
-    let graded = setting.graded().into_iter();
-    graded
-        .map(|(alternative, grade)| (alternative, class(grade)))
-        .collect()
-}
-
-/// Text as HTML shows it, also inside quotes.
-fn escape(text: &str) -> String {
-    let pairs = [
-        ("&", "&amp;"),
-        ("<", "&lt;"),
-        (">", "&gt;"),
-        ("\"", "&quot;"),
-    ];
-    pairs
-        .iter()
-        .fold(text.to_owned(), |text, (letter, entity)| {
-            text.replace(letter, entity)
-        })
-}
-
-fn short(text: &str) -> String {
-    const MOST: usize = 28;
-    if text.chars().count() <= MOST {
-        return text.to_owned();
     }
-    text.chars().take(MOST - 1).chain(['…']).collect()
+}
+
+/// Escapes text for use in an HTML element or a double-quoted attribute.
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
 }

@@ -1,33 +1,44 @@
-//! Changes of a scenario's text that leave the rest of it as it is, with its comments.
+//! Applies the page's edits to the text of a scenario, keeping its layout and comments.
 
 use serde::Deserialize;
 use sim_core::document::overrides::{SYSTEM, key_of_text, segments};
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 
-/// Keys are dotted, with numbers for elements of lists. Values are TOML; a text that is not stands for itself, as in `--set`.
+/// One change to a scenario.
+///
+/// Keys are dotted, with numbers for array elements. Values are TOML. As with `--set`, a value that
+/// is not valid TOML is taken as a string.
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub enum Edit {
+    /// Sets a key, creating the tables above it if necessary.
     Set {
+        /// The key.
         set: String,
+        /// The new value.
         to: String,
     },
-    /// A table for the end of a list.
+    /// Appends a table to an array, creating the array if necessary.
     Add {
+        /// The key of the array.
         add: String,
+        /// The new element, as an inline table.
         to: String,
     },
-    /// An element of a list, or the key of a table.
+    /// Removes an array element or a key.
     Remove {
+        /// The key.
         remove: String,
     },
-    /// A policy that the scenario compares too.
+    /// Adds a policy to those that the scenario compares, unless it is already there.
     Compare {
+        /// The name of the policy.
         policy: String,
     },
 }
 
-pub fn edited(toml: &str, edits: &[Edit]) -> Result<String, String> {
+/// Applies `edits` in order and returns the new text. The error is a message for the user.
+pub fn apply_all(toml: &str, edits: &[Edit]) -> Result<String, String> {
     let mut document: DocumentMut = toml.parse().map_err(|_| "the scenario is not TOML")?;
     for edit in edits {
         let (Edit::Set { set: key, .. }
@@ -39,34 +50,34 @@ pub fn edited(toml: &str, edits: &[Edit]) -> Result<String, String> {
     Ok(document.to_string())
 }
 
-/// `None` if it is impossible.
+/// Applies one edit. Returns `None` if its key or value does not fit the document.
 fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
     match edit {
-        // A section for each: so the user can add another one.
+        // Each policy gets its own section, so that the user can easily add another one.
         Edit::Set { set, to }
             if set == "policy"
-                && let Value::InlineTable(all) = value(to) =>
+                && let Value::InlineTable(policies) = parse_value(to) =>
         {
-            let section = |(name, own)| {
+            let section = |(name, settings)| {
                 (
                     name,
-                    Item::Value(own)
+                    Item::Value(settings)
                         .into_table()
-                        .map_or_else(|own| own, Item::Table),
+                        .map_or_else(|settings| settings, Item::Table),
                 )
             };
-            let mut sections: Table = all.into_iter().map(section).collect();
+            let mut sections: Table = policies.into_iter().map(section).collect();
             sections.set_implicit(true);
             root.as_table_mut()?.insert(set, sections.into());
         }
         Edit::Set { set, to } => {
-            replace(at(root, &segments(set)?)?, value(to));
+            replace(item_at(root, &segments(set)?)?, parse_value(to));
         }
         Edit::Add { add, to } => {
-            let Value::InlineTable(table) = value(to) else {
+            let Value::InlineTable(table) = parse_value(to) else {
                 return None;
             };
-            match at(root, &segments(add)?)? {
+            match item_at(root, &segments(add)?)? {
                 Item::Value(Value::Array(list)) => list.push(table),
                 list => {
                     if list.is_none() {
@@ -81,16 +92,16 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
         Edit::Remove { remove } => {
             let segments = segments(remove)?;
             let (last, path) = segments.split_last()?;
-            let parent = at(root, path)?;
+            let parent = item_at(root, path)?;
             if let Some(table) = parent.as_table_like_mut() {
                 table.remove(last)?;
                 return Some(());
             }
             let index: usize = last.parse().ok()?;
-            let is_there = parent.get(index).is_some();
+            let exists = parent.get(index).is_some();
             match parent {
-                Item::ArrayOfTables(list) if is_there => _ = list.remove(index),
-                Item::Value(Value::Array(list)) if is_there => _ = list.remove(index),
+                Item::ArrayOfTables(list) if exists => _ = list.remove(index),
+                Item::Value(Value::Array(list)) if exists => _ = list.remove(index),
                 _ => return None,
             }
         }
@@ -100,21 +111,22 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
             } else {
                 "policy"
             };
-            compare(root.get_mut(key)?, policy)?;
+            add_policy(root.get_mut(key)?, policy)?;
         }
     }
     Some(())
 }
 
-/// Adds a name to the policies of a scenario, if it is not there: to one name, a list of names, or a table for each.
-fn compare(policies: &mut Item, name: &str) -> Option<()> {
+/// Adds `name` to the policies of a scenario, unless it is already there. The policies may be
+/// written as one name, as an array of names, or as one table per policy.
+fn add_policy(policies: &mut Item, name: &str) -> Option<()> {
     let is_named = |names: &Item| {
         let mut names = names
             .as_array()
             .into_iter()
             .flatten()
             .chain(names.as_value());
-        names.any(|each| each.as_str() == Some(name))
+        names.any(|listed| listed.as_str() == Some(name))
     };
     match policies {
         _ if is_named(policies) => {}
@@ -139,7 +151,7 @@ fn compare(policies: &mut Item, name: &str) -> Option<()> {
     Some(())
 }
 
-/// Comments and spaces around the old value stay.
+/// Replaces a value, keeping the whitespace and comments around it.
 fn replace(item: &mut Item, mut value: Value) {
     if let Some(old) = item.as_value() {
         *value.decor_mut() = old.decor().clone();
@@ -147,21 +159,22 @@ fn replace(item: &mut Item, mut value: Value) {
     *item = Item::Value(value);
 }
 
-fn value(text: &str) -> Value {
+fn parse_value(text: &str) -> Value {
     text.parse().unwrap_or_else(|_| Value::from(text))
 }
 
-/// The item at a path. What is missing on the way is created.
-fn at<'a>(root: &'a mut Item, path: &[String]) -> Option<&'a mut Item> {
+/// Returns the item at `path`, creating missing tables on the way. A string that is shorthand for a
+/// table, such as `calls = "postgres"`, is expanded to that table.
+fn item_at<'a>(root: &'a mut Item, path: &[String]) -> Option<&'a mut Item> {
     path.iter()
         .enumerate()
         .try_fold(root, |item, (depth, segment)| {
-            if let Some(long) = depth
+            if let Some(shorthand_key) = depth
                 .checked_sub(1)
                 .and_then(|before| key_of_text(&path[before]))
                 && let Some(text) = item.as_str()
             {
-                let table: InlineTable = [(long, text)].into_iter().collect();
+                let table: InlineTable = [(shorthand_key, text)].into_iter().collect();
                 replace(item, table.into());
             }
             match segment.parse::<usize>() {
@@ -176,20 +189,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_give_what_is_stated() {
+    fn edits_give_the_expected_text() {
         let cases: toml::Table = include_str!("edit.toml").parse().expect("TOML");
         for case in cases["case"].as_array().expect("a list") {
             let text = case["text"].as_str().expect("a text");
             let edits = Vec::<Edit>::deserialize(case["edits"].clone()).expect("edits");
-            let found = edited(text, &edits).ok();
+            let edited = apply_all(text, &edits).ok();
             assert_eq!(
-                found.as_deref(),
+                edited.as_deref(),
                 case.get("gives").and_then(toml::Value::as_str),
                 "{case}"
             );
-            // Policies that are there are not added again.
-            if let (Some(found), [Edit::Compare { .. }, ..]) = (found, &edits[..]) {
-                assert_eq!(edited(&found, &edits), Ok(found));
+            // Adding a policy twice has no further effect.
+            if let (Some(edited), [Edit::Compare { .. }, ..]) = (edited, &edits[..]) {
+                assert_eq!(apply_all(&edited, &edits), Ok(edited));
             }
         }
     }

@@ -1,317 +1,214 @@
-//! What the page asks, and the answers: the same from the server of `lbsim ui` and from the program inside a web site.
+//! The API behind the page. It is independent of the transport, so that the HTTP server of
+//! `lbsim ui` and the WebAssembly binary give byte-identical responses.
+//!
+//! | Path         | Response                                                              |
+//! |--------------|-----------------------------------------------------------------------|
+//! | `/choices`   | the policies, samples and questions that the page offers              |
+//! | `/new`       | a scenario made from the answers to a form                            |
+//! | `/import`    | a scenario made from a proxy configuration and access logs            |
+//! | `/run`       | the results of a scenario, as `lbsim run --json` prints them          |
+//! | `/animation` | a binary stream of animation frames                                   |
+//! | `/drill`     | a stream of JSON lines, each with everything that is known so far     |
 
+mod choices;
+mod create;
 mod drill;
-mod edit; // changes of a scenario's text
+mod edit;
+mod error;
 mod session;
 
 use std::cell::RefCell;
-use std::io::{self, Cursor, Write};
+use std::io::{self, Write};
 
 use anstream::adapter::strip_str;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bench_harness::error::StoreError;
 use bench_harness::execute::Executor;
-use bench_harness::files;
 use bench_harness::film::{self, Film};
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::replications::Shard;
+use lbsim_analysis::scenario::Overrides;
 use lbsim_import::proxy::edit::Configured;
-use lbsim_import::{Files, Input, Known};
-use serde::Deserialize;
-use serde_json::{Value, json};
-use sim_core::config::{ConfigError, PRESETS, PolicyConfig, Preset, SYSTEMS, TraceConfig};
-
-use self::drill::Drilled;
-use self::edit::Edit;
-pub use self::session::Session;
-use self::session::{START, samples};
-use lbsim_analysis::scenario::{Overrides, has_any};
 use lbsim_render::drill::Fleet;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
-use lbsim_render::format::errors;
-use lbsim_render::wizard::Question;
-use lbsim_render::wizard::fleet::{FIRST_WEB_QUESTION, FORM, InvalidAnswer, file_from_web_form};
+use lbsim_render::json;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sim_core::config::TraceConfig;
 
-const ENDED: &str = "a newer request has ended this one";
+use self::choices::Choices;
+use self::drill::Drilled;
+use self::edit::Edit;
+pub use self::error::ApiError;
+pub use self::session::Session;
 
-/// Why a request has no result: status and errors.
-pub type Refusal = (u16, Value);
+/// The path that returns the lists of policies and samples. It is the only one without a body.
+pub const CHOICES_PATH: &str = "/choices";
+/// The path that streams an animation.
+pub const ANIMATION_PATH: &str = "/animation";
+/// The path that streams the progress of a drill.
+pub const DRILL_PATH: &str = "/drill";
 
-pub fn refusal(status: u16, text: &str) -> Refusal {
-    (status, json!({ "errors": [{ "text": text }] }))
-}
+const SUPERSEDED: &str = "a newer request has ended this one";
 
-/// What the page asks about a scenario.
+/// The body of a request about a scenario.
 #[derive(Deserialize)]
-struct Request {
+struct ScenarioRequest {
     toml: String,
+    /// Changes to apply to `toml` first.
     #[serde(default)]
     edits: Vec<Edit>,
+    /// The policies to animate side by side. If it is empty, the scenario decides.
     #[serde(default)]
     sides: Vec<String>,
-    /// The only run whose frames are asked for.
+    /// The index of the only run to animate. A browser uses one Web Worker per run.
     run: Option<usize>,
-    /// Of a drill: the number of this worker, and how many there are.
+    /// The index of this worker and the number of workers, if several share the runs of a drill.
     worker: Option<(u32, u32)>,
-    /// The configuration that the scenario was made of.
-    file: Option<File>,
+    /// The proxy configuration from which the scenario was imported.
+    file: Option<ProxyConfigFile>,
 }
 
-/// A file of the user. What was pasted has an empty name.
 #[derive(Deserialize)]
-struct File {
+struct ProxyConfigFile {
+    /// The file name. It is empty if the text was pasted.
     name: String,
     text: String,
 }
 
-/// What the import form of the page sends.
-#[derive(Deserialize)]
-struct Pasted {
-    /// A proxy configuration or a scenario. It may be empty if there are logs.
-    text: String,
-    #[serde(default)]
-    logs: Vec<Upload>,
-    /// The request rate and the utilization, where the files do not give them.
-    answers: [Option<String>; 2],
+/// Runs a simulation and writes its output as it becomes available.
+pub type WriteStream<'a> = dyn FnOnce(&Executor, &mut (dyn Write + Send)) -> io::Result<()> + 'a;
+
+/// Blocks until another worker of the same drill sends a line, and returns that line.
+pub type ReceiveLine = dyn Fn() -> io::Result<String>;
+
+/// The body of a successful response.
+pub enum Response<'a> {
+    /// A complete JSON document.
+    Json(Value),
+    /// A body that is produced while it is sent. Errors appear inside the stream.
+    Stream(Box<WriteStream<'a>>),
 }
 
-/// A file that the user selected in the page.
-#[derive(Deserialize)]
-struct Upload {
-    name: String,
-    /// The bytes of the file, which may be compressed.
-    base64: String,
+fn parse_body<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(ApiError::bad_request)
 }
 
-/// What a policy does, without whose it is: `weighted turns` of `NGINX's default: weighted turns`. Others have it too.
-fn mechanism(about: &str) -> String {
-    let (_, what) = about
-        .split_once(": ")
-        .filter(|(whose, _)| whose.contains("'s"))
-        .unwrap_or(("", about));
-    let (first, rest) = what.split_at(1);
-    first.to_uppercase() + rest
+fn to_json(response: &impl Serialize) -> Value {
+    serde_json::to_value(response).expect("a response has only string keys")
 }
 
-/// A scenario from the answers to the questions of `lbsim new`.
-fn created(body: &[u8]) -> Result<Value, Refusal> {
-    let answers = parsed(body)?;
-    let wrong = |InvalidAnswer {
-                     index: number,
-                     problem: text,
-                 }| {
-        (
-            422,
-            json!({ "errors": [{ "text": text, "question": number }] }),
-        )
-    };
-    file_from_web_form(&answers)
-        .map(|toml| json!({ "toml": toml }))
-        .map_err(wrong)
-}
-
-/// A scenario from a proxy configuration and access logs, what was `found` in it, and which answers it `lacks`. Its comment says what
-/// was understood and what is to be checked. One that is a scenario already stays as it is.
-fn imported(body: &[u8]) -> Result<Value, Refusal> {
-    let Pasted {
-        text,
-        logs,
-        answers: [rate, busy],
-    } = parsed(body)?;
-    if has_any(&text, &["servers"]) {
-        return Ok(json!({ "toml": text }));
-    }
-    let wrong = |problem: String| refusal(422, &problem);
-    let rate = rate.as_deref().map(str::parse).transpose().map_err(wrong)?;
-    let slots = busy.as_deref().map(str::parse).transpose().map_err(wrong)?;
-    let mut files = Files::default();
-    let mut add = |name: String, bytes: Vec<u8>| {
-        files
-            .add(Input {
-                name,
-                bytes: Box::new(Cursor::new(bytes)),
-            })
-            .map_err(wrong)
-    };
-    if logs.is_empty() || !text.trim().is_empty() {
-        add("the pasted text".to_owned(), text.into_bytes())?;
-    }
-    for Upload { name, base64 } in logs {
-        add(
-            name,
-            STANDARD
-                .decode(base64)
-                .map_err(|error| refusal(400, &error.to_string()))?,
-        )?;
-    }
-    let bad_lines_max = TraceConfig::default().bad_lines_max;
-    let known = Known {
-        slots,
-        rate,
-        bad_lines_max,
-        ..Known::default()
-    };
-    // A browser has no file system for a trace.
-    let imported = files.import(&known, None).map_err(wrong)?;
-    let (toml, found) = (imported.scenario(), imported.found.first());
-    Ok(json!({ "toml": toml, "found": found, "lacks": imported.lacks() }))
-}
-
-/// Writes an answer while it simulates it.
-pub type WriteParts<'a> = dyn FnOnce(&Executor, &mut (dyn Write + Send)) -> io::Result<()> + 'a;
-/// Waits for the next line that another worker has written.
-pub type Hear = dyn Fn() -> io::Result<String>;
-
-pub enum Answer<'a> {
-    Whole(Value),
-    Parts(Box<WriteParts<'a>>),
-}
-
-fn parsed<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Refusal> {
-    serde_json::from_slice(body).map_err(|error| refusal(400, &error.to_string()))
-}
-
-/// What is wrong with a scenario from the page.
-fn faulty(toml: &str, errors: Vec<ConfigError>) -> Refusal {
-    let scenario = ("scenario".as_ref(), toml);
-    let mut answer = errors::json(scenario, scenario, &errors);
-    answer["toml"] = toml.into();
-    (422, answer)
-}
-
-fn finished<T>(work: Result<Option<T>, StoreError>) -> Result<T, Refusal> {
-    let work = work.map_err(|error| refusal(422, &error.to_string()))?;
-    work.ok_or_else(|| refusal(503, ENDED))
+/// Returns the error for a simulation that was stopped in favor of a newer request.
+fn superseded() -> ApiError {
+    ApiError::new(503, SUPERSEDED)
 }
 
 impl Session {
-    /// Policies and scenarios to choose from, the steps of the tour, and the questions about a fleet.
+    /// Returns the response for [`CHOICES_PATH`].
     pub fn choices(&self) -> Value {
-        let systems = SYSTEMS.iter().map(|system| {
-            let about = system.describe(&system.variant());
-            json!({ "name": system.name, "title": system.title, "about": about, "group": "Systems as most people configure them" })
-        });
-        let presets = PRESETS.iter().map(|preset| {
-            let policy = PolicyConfig::called(preset.name).expect("a preset");
-            let about = mechanism(policy.plain().about());
-            json!({ "name": preset.name, "title": preset.system, "about": about, "group": "The same with another selection" })
-        });
-        let plain =
-            lbsim_analysis::policies().filter(|policy| Preset::named(policy.name()).is_none());
-        let plain = plain.map(|policy| {
-            json!({ "name": policy.name(), "about": policy.about(), "group": "Policies alone" })
-        });
-        let questions = FORM.questions().into_iter().skip(FIRST_WEB_QUESTION);
-        let questions = questions
-            .map(|Question { example, text, .. }| json!({ "text": text, "example": example }));
-        let tour: toml::Table = files::text("tour.toml").parse().expect("TOML");
-        json!({
-            "policies": systems.chain(presets).chain(plain).collect::<Vec<_>>(),
-            "own": self.own(),
-            "start": START,
-            "samples": samples(),
-            "tour": tour["step"],
-            "questions": questions.collect::<Vec<_>>(),
-        })
+        to_json(&Choices::new(self.opened_file()))
     }
 
-    pub fn answer<'a>(
+    /// Handles a request with a JSON body. `receive` is called only if the request says that
+    /// several workers share a drill.
+    pub fn handle<'a>(
         &'a self,
         path: &str,
         body: &[u8],
         executor: &Executor,
-        hear: &'a Hear,
-    ) -> Result<Answer<'a>, Refusal> {
+        receive: &'a ReceiveLine,
+    ) -> Result<Response<'a>, ApiError> {
         match path {
-            "/film" => self.film(body, executor),
-            "/run" => self.simulated(body, executor).map(Answer::Whole),
-            "/new" => created(body).map(Answer::Whole),
-            "/import" => imported(body).map(Answer::Whole),
-            "/drill" => self.drilled(body, hear),
-            _ => Err(refusal(404, "there is no such page")),
+            "/new" => create::from_answers(body).map(Response::Json),
+            "/import" => create::from_files(body).map(Response::Json),
+            "/run" => self.run(parse_body(body)?, executor).map(Response::Json),
+            ANIMATION_PATH => self.animate(parse_body(body)?, executor),
+            DRILL_PATH => self.drill(parse_body(body)?, receive),
+            _ => Err(ApiError::not_found()),
         }
     }
 
-    fn edited(&self, toml: &str, edits: &[Edit]) -> Result<String, Refusal> {
-        edit::edited(toml, edits).map_err(|problem| {
-            // What is wrong with the text itself is more useful.
-            let errors = self.scenario(toml).err();
-            errors.map_or_else(|| refusal(422, &problem), |errors| faulty(toml, errors))
+    fn apply_edits(&self, toml: &str, edits: &[Edit]) -> Result<String, ApiError> {
+        // If the scenario was invalid before the edit, its own errors are more useful.
+        edit::apply_all(toml, edits).map_err(|problem| match self.parse_scenario(toml, &[]) {
+            Ok(_) => ApiError::unprocessable(problem),
+            Err(invalid) => ApiError::invalid_scenario(toml, invalid),
         })
     }
 
-    fn film(&self, body: &[u8], executor: &Executor) -> Result<Answer<'_>, Refusal> {
-        let Request {
-            toml,
-            edits,
-            sides,
-            run,
-            ..
-        } = parsed(body)?;
-        let toml = self.edited(&toml, &edits)?;
-        let wrong = |errors| faulty(&toml, errors);
-        let scenario = self.compared(&toml, &sides).map_err(wrong)?;
+    fn animate(
+        &self,
+        request: ScenarioRequest,
+        executor: &Executor,
+    ) -> Result<Response<'_>, ApiError> {
+        let run = request.run;
+        let toml = self.apply_edits(&request.toml, &request.edits)?;
+        let scenario = self
+            .scenario_with_policies(&toml, &request.sides)
+            .map_err(|invalid| ApiError::invalid_scenario(&toml, invalid))?;
         if run.is_some_and(|run| run >= film::runs(&scenario)) {
-            return Err(refusal(422, "the film has no such run"));
+            return Err(ApiError::unprocessable("the film has no such run"));
         }
-        let plan = self.plan(scenario, &toml).map_err(wrong)?;
-        let traces = |config: &TraceConfig| self.trace(config);
-        let scenario = finished(Task::whole(&plan, executor, &traces).settled())?;
-        Ok(Answer::Parts(Box::new(move |executor, out| {
-            let traces = &|config: &TraceConfig| self.trace(config);
-            film::write(
-                &Film {
-                    scenario: &scenario,
-                    toml: &toml,
-                    traces,
-                    run,
-                },
-                executor,
-                out,
-            )
+        let plan = self
+            .plan(scenario, &toml)
+            .map_err(|errors| ApiError::invalid_scenario(&toml, errors))?;
+        let traces = |config: &TraceConfig| self.open_trace(config);
+        let scenario = Task::whole(&plan, executor, &traces)
+            .settled()?
+            .ok_or_else(superseded)?;
+        Ok(Response::Stream(Box::new(move |executor, out| {
+            let animation = Film {
+                scenario: &scenario,
+                toml: &toml,
+                traces: &|config: &TraceConfig| self.open_trace(config),
+                run,
+            };
+            film::write(&animation, executor, out)
         })))
     }
 
-    /// What `lbsim run` says of a scenario.
-    fn simulated(&self, body: &[u8], executor: &Executor) -> Result<Value, Refusal> {
-        let Request { toml, .. } = &parsed(body)?;
-        let wrong = |errors| faulty(toml, errors);
+    /// Simulates all replications of a scenario, as `lbsim run` does.
+    fn run(&self, request: ScenarioRequest, executor: &Executor) -> Result<Value, ApiError> {
+        let toml = &request.toml;
+        let scenario = self
+            .parse_scenario(toml, &[])
+            .map_err(|invalid| ApiError::invalid_scenario(toml, invalid))?;
         let plan = self
-            .plan(self.scenario(toml).map_err(wrong)?, toml)
-            .map_err(wrong)?;
-        let traces = |config: &TraceConfig| self.trace(config);
-        let results = Task::whole(&plan, executor, &traces).results();
-        Ok(lbsim_render::json::run::json(
-            &finished(results)?,
-            &self.traces.skipped(),
-        ))
+            .plan(scenario, toml)
+            .map_err(|errors| ApiError::invalid_scenario(toml, errors))?;
+        let traces = |config: &TraceConfig| self.open_trace(config);
+        let results = Task::whole(&plan, executor, &traces)
+            .results()?
+            .ok_or_else(superseded)?;
+        Ok(to_json(&json::run::json(&results, &self.traces.skipped())))
     }
 
-    /// Lines with what a drill knows so far, or with errors. Workers make the same search, each with its share of the runs: it writes
-    /// these as a list, and hears those of the others.
-    fn drilled<'a>(&'a self, body: &[u8], hear: &'a Hear) -> Result<Answer<'a>, Refusal> {
-        let Request {
-            toml,
-            edits,
-            worker,
-            file,
-            ..
-        } = parsed(body)?;
-        let toml = self.edited(&toml, &edits)?;
+    /// Streams a drill as JSON lines. An error is the last line.
+    ///
+    /// If several workers share the drill, all of them run the same search, and each simulates only
+    /// its share of the runs. After each batch, a worker writes its results as a JSON array and
+    /// waits for the arrays of the others.
+    fn drill<'a>(
+        &'a self,
+        request: ScenarioRequest,
+        receive: &'a ReceiveLine,
+    ) -> Result<Response<'a>, ApiError> {
+        let ScenarioRequest { worker, file, .. } = request;
+        let toml = self.apply_edits(&request.toml, &request.edits)?;
         let shard = worker.filter(|(index, count)| index < count);
         let shard = shard.map_or(Shard::WHOLE, |(index, count)| Shard { index, count });
-        Ok(Answer::Parts(Box::new(move |executor, out| {
+        Ok(Response::Stream(Box::new(move |executor, out| {
             let (out, earlier) = (RefCell::new(out), EarlierRuns::default());
             let write = |line: &str| out.borrow_mut().write_all(format!("{line}\n").as_bytes());
-            let exchange = |own: &str| {
-                write(own)?;
-                (1..shard.count).map(|_| hear()).collect()
+            let exchange = |results: &str| {
+                write(results)?;
+                (1..shard.count).map(|_| receive()).collect()
             };
-            let read = |overrides: &Overrides| self.read(&toml, overrides);
-            let traces = |config: &TraceConfig| self.trace(config);
+            let read = |overrides: &Overrides| {
+                self.parse_scenario(&toml, overrides)
+                    .map_err(|invalid| invalid.errors)
+            };
+            let traces = |config: &TraceConfig| self.open_trace(config);
             let simulate = |scenarios| {
-                let plan = self.plan_of(scenarios, &toml);
+                let plan = self.plan_failure_tests(scenarios, &toml);
                 let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
                 let task = Task::whole(&plan, executor, &traces);
                 let results = Task {
@@ -320,26 +217,28 @@ impl Session {
                     ..task
                 }
                 .shared(&exchange)?;
-                results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &ENDED))
+                results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &SUPERSEDED))
             };
             let fleet = &match Fleet::new(&toml, &[], &read, &simulate) {
                 Ok(fleet) => fleet,
-                Err(errors) => return write(&faulty(&toml, errors).1.to_string()),
+                Err(errors) => {
+                    return write(&ApiError::invalid_scenario(&toml, errors).body.to_string());
+                }
             };
             let file =
-                file.and_then(|own| Configured::new(own.name, &own.text, &fleet.scenario.name));
-            let told = |line: Value| Ok(write(&line.to_string())?);
+                file.and_then(|file| Configured::new(file.name, &file.text, &fleet.scenario.name));
+            let send = |line: Value| Ok(write(&line.to_string())?);
             Drilled {
                 fleet,
                 toml: &toml,
                 file,
             }
-            .tell(&told)
+            .tell(&send)
             .or_else(|CliError { text, .. }| {
                 let text = strip_str(&text).to_string();
                 write(
-                    &refusal(422, text.trim().trim_start_matches("error: "))
-                        .1
+                    &ApiError::unprocessable(text.trim().trim_start_matches("error: "))
+                        .body
                         .to_string(),
                 )
             })
@@ -347,25 +246,26 @@ impl Session {
     }
 }
 
-/// Writes a status and the answer of one request, with samples alone and on one thread.
-pub fn answer_once(
+/// Handles a single request on the current thread, without an opened file. Writes the status code
+/// on one line, followed by the body.
+pub fn handle_once(
     path: &str,
     body: &str,
-    hear: &Hear,
+    receive: &ReceiveLine,
     mut out: impl Write + Send,
 ) -> io::Result<()> {
-    let opened = Session::new(None).map_err(io::Error::other)?;
+    let session = Session::new(None).map_err(io::Error::other)?;
     let executor = Executor::new(Some(1));
-    let answer = match path {
-        "/choices" => Ok(Answer::Whole(opened.choices())),
-        path => opened.answer(path, body.as_bytes(), &executor, hear),
+    let response = match path {
+        CHOICES_PATH => Ok(Response::Json(session.choices())),
+        path => session.handle(path, body.as_bytes(), &executor, receive),
     };
-    match answer {
-        Ok(Answer::Parts(write)) => {
+    match response {
+        Ok(Response::Stream(write)) => {
             writeln!(out, "200")?;
             write(&executor, &mut out)
         }
-        Ok(Answer::Whole(answer)) => writeln!(out, "200\n{answer}"),
-        Err((status, errors)) => writeln!(out, "{status}\n{errors}"),
+        Ok(Response::Json(body)) => writeln!(out, "200\n{body}"),
+        Err(ApiError { status, body }) => writeln!(out, "{status}\n{body}"),
     }
 }

@@ -1,177 +1,218 @@
-//! The scenario that the user has opened. Scenarios from the page may name the files that it and the samples name, and no others.
+//! Reads the scenarios that the page sends, and limits which files they can access.
+//!
+//! A scenario can come from a link that anyone may have written. It can therefore use only the files
+//! that are named by the scenario that the user opened, or by a built-in sample.
 
+use std::borrow::Cow;
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 use bench_harness::error::Checked;
 use bench_harness::files::{self, SCENARIOS};
 use bench_harness::film;
 use bench_harness::sweep::plan::Plan;
+use lbsim_analysis::scenario::{self, Overrides, measured, parse};
 use lbsim_import::trace::Traces;
-use serde_json::{Value, json};
+use serde::Serialize;
 use sim_core::config::{Arrivals, ConfigError, PolicyConfig, Scenario, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
 use sim_core::report::Inputs;
 
-use lbsim_analysis::scenario::{self, Overrides, measured, parse};
+use super::to_json;
 
-/// What `lbsim ui` shows if no file is named.
-pub const START: &str = include_str!("start.toml");
-/// The first of them that a scenario with one policy has not is compared with it.
-const OTHERS: [&str; 2] = ["round_robin", "haproxy_leastconn"];
+/// The scenario of the start page, which `lbsim ui` shows if no file is given.
+pub(super) const START_SCENARIO: &str = include_str!("start.toml");
 
+/// A scenario with a single policy is animated next to the first of these that differs from it.
+const FALLBACK_POLICIES: [&str; 2] = ["round_robin", "haproxy_leastconn"];
+
+/// The state that outlives a request: the opened scenario file and the trace reader.
 pub struct Session {
+    /// The path of the opened file. It is empty if none was opened.
     file: PathBuf,
     toml: String,
-    /// Files that it names.
-    named: Vec<String>,
-    pub traces: Traces,
+    /// The files that the opened scenario names.
+    allowed_files: Vec<String>,
+    pub(super) traces: Traces,
+}
+
+/// The scenario file that the user opened.
+#[derive(Serialize)]
+pub(super) struct OpenedFile<'s> {
+    name: Cow<'s, str>,
+    toml: &'s str,
+}
+
+/// Why the page cannot use a scenario.
+pub(super) struct InvalidScenario {
+    pub errors: Vec<ConfigError>,
+    /// Whether the only problem is that an animation of the scenario would be too large.
+    pub is_too_large: bool,
+}
+
+impl From<Vec<ConfigError>> for InvalidScenario {
+    fn from(errors: Vec<ConfigError>) -> Self {
+        Self {
+            errors,
+            is_too_large: false,
+        }
+    }
 }
 
 impl Session {
+    /// Opens a scenario file, or the start scenario. Fails only if the file cannot be read. The
+    /// page reports errors in its content.
     pub fn new(file: Option<&Path>) -> Result<Self, String> {
-        let toml = file.map_or_else(|| Ok(START.to_owned()), scenario::read)?;
-        let named = named_files(&toml);
-        let file = file.unwrap_or(Path::new("")).to_owned();
+        let toml = file.map_or_else(|| Ok(START_SCENARIO.to_owned()), scenario::read)?;
         Ok(Self {
-            file,
+            file: file.unwrap_or(Path::new("")).to_owned(),
+            allowed_files: referenced_files(&toml),
             toml,
-            named,
             traces: lbsim_analysis::traces(),
         })
     }
 
-    /// The scenario of the user, if there is one.
-    pub fn own(&self) -> Option<Value> {
-        let name = self.file.file_name()?.to_string_lossy();
-        Some(json!({ "name": name, "toml": self.toml }))
+    /// Returns the file that the user opened, if any.
+    pub(super) fn opened_file(&self) -> Option<OpenedFile<'_>> {
+        Some(OpenedFile {
+            name: self.file.file_name()?.to_string_lossy(),
+            toml: &self.toml,
+        })
     }
 
-    pub fn scenario(&self, toml: &str) -> Checked<Scenario> {
-        self.read(toml, &[])
-    }
-
-    /// The same with the policies named in `sides`, which have the parameters that the scenario gives them. By default its
-    /// first two, or its only one and another.
-    pub fn compared(&self, toml: &str, sides: &[String]) -> Checked<Scenario> {
-        let given = self.scenario(toml)?;
-        let names = given.policies.iter().map(PolicyConfig::name);
-        let sides: Vec<&str> = match sides {
-            [] => names
-                .chain(
-                    OTHERS
-                        .into_iter()
-                        .filter(|other| *other != given.policies[0].name()),
-                )
-                .take(2)
-                .collect(),
-            sides => sides.iter().map(String::as_str).collect(),
+    /// Parses a scenario and replaces its policies with those named in `sides`. They keep the
+    /// parameters that the scenario gives them.
+    ///
+    /// If `sides` is empty, uses the first two policies of the scenario, or its only one and a
+    /// fallback.
+    pub(super) fn scenario_with_policies(
+        &self,
+        toml: &str,
+        sides: &[String],
+    ) -> Result<Scenario, InvalidScenario> {
+        let original = self.parse_scenario(toml, &[])?;
+        let names: Vec<&str> = if sides.is_empty() {
+            let first = original.policies[0].name();
+            let fallbacks = FALLBACK_POLICIES.into_iter().filter(|name| *name != first);
+            let declared = original.policies.iter().map(PolicyConfig::name);
+            declared.chain(fallbacks).take(2).collect()
+        } else {
+            sides.iter().map(String::as_str).collect()
         };
-        // Bounds may be on other policies.
         let overrides = [
-            ("policy", json!(sides).to_string()),
-            ("expect", "{}".to_owned()),
+            ("policy".to_owned(), to_json(&names).to_string()),
+            // The assertions may refer to policies that are now left out.
+            ("expect".to_owned(), "{}".to_owned()),
         ];
-        let mut scenario =
-            self.read(toml, &overrides.map(|(key, value)| (key.to_owned(), value)))?;
-        scenario.adopt(given);
+        let mut scenario = self.parse_scenario(toml, &overrides)?;
+        scenario.adopt(original);
         Ok(scenario)
     }
 
-    /// A scenario with other values for some keys.
-    pub fn read(&self, toml: &str, overrides: &Overrides) -> Checked<Scenario> {
-        let read = |name: &str| {
-            let text = files::read(&self.path(name)?);
+    /// Parses a scenario with `overrides` applied. Checks that it names only allowed files, and
+    /// that it is small enough to animate.
+    pub(super) fn parse_scenario(
+        &self,
+        toml: &str,
+        overrides: &Overrides,
+    ) -> Result<Scenario, InvalidScenario> {
+        let read_file = |name: &str| {
+            let text = files::read(&self.resolve_path(name)?);
             text.map_err(|error| format!("cannot read {name}: {error}"))
         };
+        let is_too_large = Cell::new(false);
         let check = |scenario: &Scenario| match &scenario.workload.arrivals {
             Arrivals::Trace(trace) => {
-                let problem = self.path(&trace.file).err()?;
+                let problem = self.resolve_path(&trace.file).err()?;
                 Some(ConfigError::new("workload.arrivals.trace.file", problem))
             }
-            _ => film::error(scenario),
+            _ => film::error(scenario).inspect(|_| is_too_large.set(true)),
         };
-        let scenario = parse(toml, overrides, &read, &check)?;
-        let file = self.home(&scenario);
-        measured(scenario, &file, &self.traces)
+        let scenario =
+            parse(toml, overrides, &read_file, &check).map_err(|errors| InvalidScenario {
+                errors,
+                is_too_large: is_too_large.get(),
+            })?;
+        let base_file = self.base_file(&scenario);
+        Ok(measured(scenario, &base_file, &self.traces)?)
     }
 
-    /// The file that a scenario's trace lies beside.
-    fn home(&self, scenario: &Scenario) -> PathBuf {
-        let beside = match &scenario.workload.arrivals {
-            Arrivals::Trace(trace) => self.namer(&trace.file),
+    /// Returns the scenario file against which the path of the scenario's trace is resolved.
+    fn base_file(&self, scenario: &Scenario) -> PathBuf {
+        let referrer = match &scenario.workload.arrivals {
+            Arrivals::Trace(trace) => self.referrer_of(&trace.file),
             _ => None,
         };
-        beside.unwrap_or_else(|| self.file.clone())
+        referrer.unwrap_or_else(|| self.file.clone())
     }
 
-    /// The scenario that names a file: that of the user, or a sample.
-    fn namer(&self, name: &str) -> Option<PathBuf> {
-        let has = |named: &[String]| named.iter().any(|named| named == name);
-        if has(&self.named) {
+    /// Returns the path of the opened scenario or of a sample, whichever names the file `name`.
+    fn referrer_of(&self, name: &str) -> Option<PathBuf> {
+        let has_name = |files: &[String]| files.iter().any(|file| file == name);
+        if has_name(&self.allowed_files) {
             return Some(self.file.clone());
         }
-        let sample = files::samples(SCENARIOS).find(|sample| has(&named_files(sample.text)))?;
+        let sample =
+            files::samples(SCENARIOS).find(|sample| has_name(&referenced_files(sample.text)))?;
         files::sample(SCENARIOS, sample.name)
     }
 
-    pub fn plan(&self, scenario: Scenario, toml: &str) -> Checked<Plan> {
-        let inputs = Inputs {
-            scenario: toml.to_owned(),
-            ..Inputs::default()
+    /// Plans the runs of a scenario that was parsed from `toml`.
+    pub(super) fn plan(&self, scenario: Scenario, toml: &str) -> Checked<Plan> {
+        let base_file = self.base_file(&scenario);
+        Plan::of_scenario(scenario, inputs(toml), &base_file)
+    }
+
+    /// Plans the runs of failure tests: named variants of the scenario `toml`.
+    pub(super) fn plan_failure_tests(
+        &self,
+        scenarios: Vec<(String, Scenario)>,
+        toml: &str,
+    ) -> Checked<Plan> {
+        let base_file = match scenarios.first() {
+            Some((_, scenario)) => self.base_file(scenario),
+            None => self.file.clone(),
         };
-        let file = self.home(&scenario);
-        Plan::of_scenario(scenario, inputs, &file)
+        Plan::of_scenarios("accident", scenarios, inputs(toml), &base_file)
     }
 
-    /// A plan of scenarios that were made of this text, each with its name.
-    pub fn plan_of(&self, scenarios: Vec<(String, Scenario)>, toml: &str) -> Checked<Plan> {
-        let inputs = Inputs {
-            scenario: toml.to_owned(),
-            ..Inputs::default()
-        };
-        let first = scenarios.first();
-        let file = first.map_or_else(|| self.file.clone(), |(_, scenario)| self.home(scenario));
-        Plan::of_scenarios("accident", scenarios, inputs, &file)
+    /// Opens a request trace, if it is an allowed file.
+    pub(super) fn open_trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
+        self.traces.open(&self.resolve_path(&config.file)?, config)
     }
 
-    pub fn trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
-        self.traces.open(&self.path(&config.file)?, config)
-    }
-
-    fn path(&self, name: &str) -> Result<PathBuf, String> {
-        let beside = self.namer(name).ok_or_else(|| {
+    /// Returns the path of the file `name`, or an error if the file is not allowed.
+    fn resolve_path(&self, name: &str) -> Result<PathBuf, String> {
+        let referrer = self.referrer_of(name).ok_or_else(|| {
             format!("`{name}` is not read here: only files that the opened scenario names are")
         })?;
-        Ok(beside.with_file_name(name))
+        Ok(referrer.with_file_name(name))
     }
 }
 
-/// The samples by the question that they answer.
-pub fn samples() -> Vec<Value> {
-    let samples = files::questions()
-        .into_iter()
-        .flat_map(|(question, samples)| {
-            samples.into_iter().map(move |sample| {
-            let about = files::about(sample.text);
-            json!({ "name": sample.name, "about": about, "group": question, "toml": sample.text })
-        })
-        });
-    samples.collect()
+fn inputs(toml: &str) -> Inputs {
+    Inputs {
+        scenario: toml.to_owned(),
+        ..Inputs::default()
+    }
 }
 
-/// The values of all keys `file` in a scenario. The page shows what is wrong with a text that is not TOML.
-fn named_files(toml: &str) -> Vec<String> {
+/// Returns the value of every key named `file` in a scenario. Invalid TOML has none.
+fn referenced_files(toml: &str) -> Vec<String> {
     files_in("", &toml.parse::<toml::Table>().unwrap_or_default().into())
 }
 
 fn files_in(key: &str, value: &toml::Value) -> Vec<String> {
     match value {
         toml::Value::String(name) if key == "file" => vec![name.clone()],
-        toml::Value::Table(all) => all
+        toml::Value::Table(table) => table
             .iter()
-            .flat_map(|(key, one)| files_in(key, one))
+            .flat_map(|(key, value)| files_in(key, value))
             .collect(),
-        toml::Value::Array(all) => all.iter().flat_map(|one| files_in("", one)).collect(),
+        toml::Value::Array(array) => array
+            .iter()
+            .flat_map(|element| files_in("", element))
+            .collect(),
         _ => Vec::new(),
     }
 }

@@ -53,7 +53,11 @@ impl Fault {
     /// Describes the fault, for example `at 20 s: 4 of 40 servers crash for 10 s (web 0 to 3)`.
     /// `index` is its position in the scenario.
     pub fn describe(&self, scenario: &Scenario, index: usize) -> String {
-        let at = show(self.at_ns);
+        format!("at {}: {}", show(self.at_ns), self.describe_effect(scenario, index))
+    }
+
+    /// Describes the fault as [`Self::describe`] does, but without its start time.
+    pub fn describe_effect(&self, scenario: &Scenario, index: usize) -> String {
         let lasts = match self.for_ns {
             Some(ns) => format!(" for {}", show(ns)),
             None if self.kind.undone_by().is_none() => " until the end".to_owned(),
@@ -69,11 +73,11 @@ impl Fault {
                 describe_side(a, scenario, index),
                 describe_side(b, scenario, index + OTHER_SIDE),
             );
-            return format!("at {at}: messages {from} {a} {to} {b} are lost{lasts}");
+            return format!("messages {from} {a} {to} {b} are lost{lasts}");
         }
         if let FaultKind::Reconnect { clients, within_ns } = self.kind {
             let (clients, within) = (counted(clients.into(), "client"), show(within_ns));
-            return format!("at {at}: all connections are closed ({clients} back within {within})");
+            return format!("all connections are closed ({clients} back within {within})");
         }
         let (machine, target_ids) = self.affected(scenario, index);
         let TargetText { count, ids } = describe_targets(scenario, &target_ids, machine);
@@ -90,7 +94,7 @@ impl Fault {
         let notice = is_graceful.then(|| describe_notice(scenario));
         let details = [vec![ids], self.parameters(), notice.into_iter().collect()].concat();
         let details = details.join("; ");
-        format!("at {at}: {count} {action}{lasts} ({details})")
+        format!("{count} {action}{lasts} ({details})")
     }
 
     /// Returns the label and the IDs of the fault's targets. The label is `"nodes"`,

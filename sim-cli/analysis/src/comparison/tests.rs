@@ -1,0 +1,281 @@
+//! Tests each decision rule on invented metrics, just below and just above its threshold.
+
+use std::sync::Arc;
+
+use sim_core::config::Scenario;
+use sim_core::report::{MetricId, Results};
+
+use super::fixtures::{add_latency_goal, results_from_csv};
+use super::*;
+
+/// Builds results in which each of `rows` is repeated in three replications. Every difference
+/// between two rows is therefore significant.
+fn repeated(header: &str, rows: &[&str]) -> Results {
+    let rows = rows.iter().map(|row| format!("{row}\n").repeat(3));
+    results_from_csv(&format!("{header}\n{}", rows.collect::<Vec<_>>().concat()))
+}
+
+fn rank<'r>(results: &'r Results, by: &str, metric: MetricId) -> Comparison<'r> {
+    let ranked_on = RankingMetric::new(metric.metric()).expect("the metric has a direction");
+    compare(results, by, ranked_on).expect("the key varies")
+}
+
+fn rank_policies(results: &Results) -> Setting<'_> {
+    rank(results, POLICY_KEY, MetricId::LatencyMsP99)
+        .settings
+        .remove(0)
+}
+
+fn names<'a>(alternatives: Vec<&'a Alternative<'_>>) -> Vec<&'a str> {
+    alternatives
+        .into_iter()
+        .map(|alternative| &*alternative.name)
+        .collect()
+}
+
+fn winner(setting: &Setting<'_>) -> Option<String> {
+    let top = setting.ranked()[0];
+    (top.standing == Standing::Best).then(|| top.name.clone())
+}
+
+/// Returns the winner between `fast`, with the given success rate in each replication and the given
+/// latency, and `slow`, with a success rate of 99% and a latency of 1,000 ms.
+fn winner_against_slow(success_rates: [f64; 3], p99_ms: f64) -> String {
+    let fast = success_rates
+        .map(|rate| format!("fast,{rate},{p99_ms}\n"))
+        .concat();
+    let slow = "slow,0.99,1000\n".repeat(3);
+    let results = results_from_csv(&format!("policy,success_rate,latency_ms_p99\n{fast}{slow}"));
+    winner(&rank_policies(&results)).expect("there is a winner")
+}
+
+#[test]
+fn a_significant_loss_of_requests_counts_above_one_in_ten_thousand() {
+    assert_eq!(winner_against_slow([0.989_91; 3], 500.0), "fast");
+    assert_eq!(winner_against_slow([0.989_89; 3], 500.0), "slow");
+}
+
+/// `slow` fails 1% of its requests, so a mean loss of up to 0.05% is noise.
+#[test]
+fn an_uncertain_loss_counts_above_a_twentieth_of_the_best_error_rate() {
+    assert_eq!(winner_against_slow([0.99, 0.99, 0.9886], 500.0), "fast");
+    assert_eq!(winner_against_slow([0.99, 0.99, 0.9884], 500.0), "slow");
+}
+
+#[test]
+fn a_minor_loss_is_outweighed_by_more_than_five_times_the_speed() {
+    assert_eq!(winner_against_slow([0.985; 3], 199.0), "fast");
+    assert_eq!(winner_against_slow([0.985; 3], 200.0), "slow");
+}
+
+#[test]
+fn a_significant_loss_is_minor_below_one_percent() {
+    assert_eq!(winner_against_slow([0.9801; 3], 10.0), "fast");
+    assert_eq!(winner_against_slow([0.9799; 3], 10.0), "slow");
+}
+
+#[test]
+fn an_uncertain_loss_is_minor_below_five_percent() {
+    assert_eq!(winner_against_slow([0.99, 0.99, 0.843], 10.0), "fast");
+    assert_eq!(winner_against_slow([0.99, 0.99, 0.837], 10.0), "slow");
+}
+
+#[test]
+fn only_a_time_can_outweigh_a_minor_loss() {
+    let results = repeated(
+        "policy,success_rate,control_bytes_per_s",
+        &["a,0.985,1", "b,0.99,1000"],
+    );
+    let comparison = rank(&results, POLICY_KEY, MetricId::ControlBytesPerS);
+    assert_eq!(winner(&comparison.settings[0]).as_deref(), Some("b"));
+}
+
+#[test]
+fn false_alarms_count_only_when_ranking_on_detection_time() {
+    let results = repeated(
+        "policy,success_rate,false_failures_total,detection_ms_mean,latency_ms_p99",
+        &["jumpy,1,1,9,9", "calm,1,0,10,10"],
+    );
+    assert_eq!(winner(&rank_policies(&results)).as_deref(), Some("jumpy"));
+    let comparison = rank(&results, POLICY_KEY, MetricId::DetectionMsMean);
+    assert_eq!(winner(&comparison.settings[0]).as_deref(), Some("calm"));
+    let jumpy = &comparison.settings[0].alternatives[0];
+    assert_eq!(jumpy.standing, Standing::Costly);
+    let expected = GuardrailViolation {
+        guardrail: Guardrail::FalseAlarms,
+        value: 1.0,
+        best_value: 0.0,
+        is_significant: true,
+        is_minor: false,
+    };
+    assert_eq!(jumpy.violations, [expected]);
+}
+
+/// The overloaded policy has no steady state, so it cannot win on latency. It can still disqualify
+/// the steady one.
+#[test]
+fn a_loss_against_an_unsteady_alternative_counts_above_one_percent() {
+    for (success_rate, expected_winner, leader) in [
+        (0.791, Some("steady"), "steady"),
+        (0.789, None, "overloaded"),
+    ] {
+        let results = repeated(
+            "policy,success_rate,latency_ms_p99,offered_load,arrived,ok",
+            &[
+                &format!("steady,{success_rate},9,,,"),
+                "overloaded,0.8,1,2,10,8",
+            ],
+        );
+        let setting = rank_policies(&results);
+        assert_eq!(winner(&setting).as_deref(), expected_winner);
+        assert_eq!(names(setting.leaders()), [leader]);
+    }
+}
+
+#[test]
+fn percentiles_within_two_histogram_buckets_are_tied() {
+    use sim_core::base::latency_table::RESOLUTION;
+    for (buckets, metric, expected) in [
+        (1.9, MetricId::LatencyMsP99, Standing::NoDifference),
+        (2.1, MetricId::LatencyMsP99, Standing::Worse),
+        (1.9, MetricId::LatencyMsMean, Standing::Worse),
+    ] {
+        let slower = format!("b,1,{}", 100.0 * (1.0 + buckets * RESOLUTION));
+        let results = repeated(
+            &format!("policy,success_rate,{}", metric.name()),
+            &["a,1,100", &slower],
+        );
+        let comparison = rank(&results, POLICY_KEY, metric);
+        assert_eq!(comparison.settings[0].alternatives[1].standing, expected);
+    }
+}
+
+/// The runs of `noisy` vary so much that its difference is never significant.
+#[test]
+fn a_tied_alternative_does_not_lead_if_its_mean_is_over_five_times_as_high() {
+    for (worst_run_ms, leaders) in [(1_290, &["a", "noisy"][..]), (1_310, &["a"])] {
+        let results = results_from_csv(&format!(
+            "policy,success_rate,latency_ms_p99\na,1,100\na,1,100\na,1,100\n\
+             noisy,1,100\nnoisy,1,100\nnoisy,1,{worst_run_ms}\n"
+        ));
+        let setting = rank_policies(&results);
+        assert_eq!(setting.alternatives[1].standing, Standing::NoDifference);
+        assert_eq!(names(setting.leaders()), leaders);
+    }
+}
+
+#[test]
+fn an_alternative_is_graded_bad_if_it_fails_half_a_percent_more_requests() {
+    let results = repeated(
+        "policy,success_rate,latency_ms_p99",
+        &["lossy,0.9949,20", "slow,0.9951,30", "best,1,10"],
+    );
+    let setting = rank_policies(&results);
+    let graded = setting.graded().into_iter();
+    let grades: Vec<_> = graded
+        .map(|(alternative, grade)| (&*alternative.name, grade))
+        .collect();
+    assert_eq!(
+        grades,
+        [
+            ("best", Grade::Good),
+            ("slow", Grade::Fair),
+            ("lossy", Grade::Bad)
+        ]
+    );
+}
+
+#[test]
+fn alternatives_are_ordered_by_wins_and_then_by_mean_rank() {
+    let results = repeated(
+        "n,policy,latency_ms_p99",
+        &[
+            "1,a,40", "1,b,20", "1,c,10", "1,d,30", "2,a,20", "2,b,10", "2,c,40", "2,d,30",
+            "3,a,40", "3,b,20", "3,c,10", "3,d,30",
+        ],
+    );
+    let comparison = rank(&results, POLICY_KEY, MetricId::LatencyMsP99);
+    let wins = |name, settings| Wins { name, settings };
+    assert_eq!(comparison.wins(), [wins("c", 2), wins("b", 1)]);
+    assert_eq!(comparison.names_best_first(), ["c", "b", "d", "a"]);
+}
+
+/// Returns the steps that pass, or `None` if the alternatives form no capacity curve.
+fn passing_steps(results: &Results) -> Option<String> {
+    let comparison = rank(results, &results.axes[0], MetricId::LatencyMsP99);
+    let curve = comparison.settings[0].capacity_curve()?;
+    Some(names(curve.steps[..curve.passing].to_vec()).join(" "))
+}
+
+#[test]
+fn without_a_goal_a_step_passes_within_five_percent_of_the_easiest() {
+    let results = repeated(
+        "traffic,policy,latency_ms_p99",
+        &["3x,a,105.1", "1x,a,100", "2x,a,104.9", "4x,a,100"],
+    );
+    assert_eq!(passing_steps(&results).as_deref(), Some("1x 2x"));
+}
+
+#[test]
+fn a_step_that_violates_a_guardrail_does_not_pass() {
+    let results = repeated(
+        "traffic,policy,success_rate,latency_ms_p99",
+        &["1x,a,1,100", "2x,a,0.99,100"],
+    );
+    assert_eq!(passing_steps(&results).as_deref(), Some("1x"));
+}
+
+#[test]
+fn with_a_goal_a_step_passes_if_less_than_one_percent_of_requests_are_late() {
+    let mut results = repeated(
+        "servers.0.count,policy,arrived,ok,goodput_per_s,latency_ms_p99",
+        &[
+            "4,a,1000,1000,989,10",
+            "6,a,1000,1000,991,400",
+            "8,a,1000,1000,1000,10",
+        ],
+    );
+    add_latency_goal(&mut results);
+    assert_eq!(passing_steps(&results).as_deref(), Some("8 6"));
+}
+
+#[test]
+fn an_unhealthy_easiest_step_gives_a_curve_only_if_all_steps_are_unhealthy() {
+    let header = "traffic,policy,arrived,ok,latency_ms_p99";
+    let all_failing = repeated(header, &["1x,a,10,9,100", "2x,a,10,9,100"]);
+    assert_eq!(passing_steps(&all_failing).as_deref(), Some(""));
+    let harder_is_healthy = repeated(header, &["1x,a,10,9,100", "2x,a,10,10,100"]);
+    assert_eq!(passing_steps(&harder_is_healthy), None);
+}
+
+#[test]
+fn fleet_sizes_that_got_different_loads_form_no_curve() {
+    let mut results = repeated(
+        "servers.0.count,policy,latency_ms_p99",
+        &["8,a,100", "4,a,100"],
+    );
+    results.inputs.scenario = results.points[0].scenario.to_toml();
+    assert_eq!(passing_steps(&results).as_deref(), Some("8 4"));
+
+    Scenario::scale_load(Arc::make_mut(&mut results.points[1].scenario), 0.5);
+    assert_eq!(passing_steps(&results), None);
+    let comparison = rank(&results, "servers.0.count", MetricId::LatencyMsP99);
+    let base_rate = ArrivalRate {
+        key: "workload.arrivals.poisson.rate".to_owned(),
+        per_s: 50.0,
+    };
+    assert_eq!(comparison.rates_for_equal_load, Some(vec![base_rate]));
+}
+
+#[test]
+fn the_default_key_is_the_policy_or_else_the_first_axis_that_varies() {
+    for (rows, expected) in [
+        (["1,1,a,9", "1,2,b,9"], POLICY_KEY),
+        (["1,1,a,9", "1,2,a,9"], "y"),
+        (["1,1,a,9", "2,2,a,9"], "x"),
+        (["1,1,a,9", "1,1,a,9"], POLICY_KEY),
+    ] {
+        let results = repeated("x,y,policy,latency_ms_p99", &rows);
+        assert_eq!(comparison_key(&results, None), Ok(expected));
+    }
+}

@@ -1,0 +1,140 @@
+//! The table of an HTML report with a single setting: one row per alternative, best first.
+
+use lbsim_analysis::assertions::is_rounding_error;
+use lbsim_analysis::comparison::{Alternative, Grade};
+use sim_core::base::statistics::Interval;
+use sim_core::base::time::{MILLISECOND, Nanos};
+use sim_core::report::stability::Verdict;
+use sim_core::report::{Metric, MetricId};
+
+use super::context::ReportContext;
+use super::{escape, grade_class};
+use crate::format::number::{self, EstimateParts};
+
+/// Rows beyond this number go into a collapsed second table.
+const MAX_VISIBLE_ROWS: usize = 10;
+
+/// A latency above this fraction of the timeout is shown as "over" the timeout, because requests
+/// that time out are recorded with the timeout as their latency.
+const TIMEOUT_FRACTION: f64 = 0.999;
+
+const NOTE: &str = "<p class=\"note\">Requests that timed out count with the time that their client waited; others without an \
+    answer have no latency. ± is the half-width of the 95 % confidence interval of the mean.</p>\n";
+
+/// Renders the table and the note below it. `by` is the compared key.
+pub(super) fn table(
+    context: &ReportContext<'_>,
+    graded: &[(&Alternative<'_>, Grade)],
+    by: &str,
+) -> String {
+    let mut columns = context.default_metrics();
+    let ranked_on = context.ranked_on.metric;
+    if columns.iter().all(|metric| metric.name != ranked_on.name) {
+        columns.push(ranked_on);
+    }
+    let row = |(Alternative { name, point, .. }, grade): &(&Alternative<'_>, Grade)| {
+        let cells = columns.iter().map(|metric| {
+            let Some(estimate) = point.estimate(*metric) else {
+                return "<td><small></small></td>".to_owned();
+            };
+            let EstimateParts { mean, half_width } = format_value(context, metric, estimate);
+            let half_width = half_width.map_or_else(String::new, |text| format!("± {text}"));
+            format!("<td>{}<small>{half_width}</small></td>", escape(&mean))
+        });
+        let mut description = context.describe_policy(name);
+        if point.verdict() != Some(Verdict::Stable) {
+            description = format!("{}; {description}", point.verdict_word());
+        }
+        format!(
+            "<tr class=\"{}\"><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",
+            grade_class(*grade),
+            escape(name),
+            escape(&description),
+            cells.collect::<String>()
+        )
+    };
+    let rows: Vec<String> = graded.iter().map(row).collect();
+    let header = |metric: &&Metric| {
+        format!(
+            "<th scope=\"col\" title=\"{}\">{}</th>",
+            metric.name,
+            metric_label(metric)
+        )
+    };
+    let headers = columns.iter().map(header).collect::<String>();
+    let table = |rows: &[String]| {
+        format!(
+            "<table class=\"ranking\"><thead><tr><th scope=\"col\">{}</th>{headers}</tr></thead>\n\
+             <tbody>{}</tbody></table>\n",
+            escape(by),
+            rows.concat()
+        )
+    };
+    let (visible, collapsed) = rows.split_at(rows.len().min(MAX_VISIBLE_ROWS));
+    let collapsed = (!collapsed.is_empty()).then(|| {
+        format!(
+            "<details><summary>{} more</summary>{}</details>\n",
+            collapsed.len(),
+            table(collapsed)
+        )
+    });
+    table(visible) + &collapsed.unwrap_or_default() + NOTE
+}
+
+/// Returns a plain-language label for a default metric, and the name of any other metric.
+pub(super) fn metric_label(metric: &Metric) -> &'static str {
+    match metric.id {
+        _ if metric.scope.is_some() => metric.name,
+        MetricId::SuccessRate => "no answer",
+        MetricId::LatencyMsP99 => "99 of 100 take at most",
+        MetricId::LatencyMsP50 => "half take at most",
+        MetricId::CrossZoneShare => "share that crosses zones",
+        MetricId::ZoneUtilizationMax => "busy slots in the busiest zone",
+        _ => metric.name,
+    }
+}
+
+/// Formats a mean with its unit, and the half-width of its confidence interval unless that is 0.
+/// The success rate is shown as an error rate in percent.
+pub(super) fn format_value(
+    context: &ReportContext<'_>,
+    metric: &Metric,
+    estimate: Interval,
+) -> EstimateParts {
+    let is_front_tier = metric.scope.is_none();
+    if is_front_tier
+        && metric.id.is_latency()
+        && let Some(timeout_ms) = context.timeout_ms()
+        && estimate.mean > TIMEOUT_FRACTION * timeout_ms
+    {
+        let timeout = number::duration((timeout_ms * MILLISECOND as f64) as Nanos);
+        return EstimateParts {
+            mean: format!("over {timeout}"),
+            half_width: None,
+        };
+    }
+    let (estimate, unit) = if is_front_tier && metric.id == MetricId::SuccessRate {
+        (error_percent(estimate), " %")
+    } else if metric.unit == "ms" && !estimate.is_lower_bound {
+        (estimate, " ms")
+    } else {
+        (estimate, "")
+    };
+    let EstimateParts { mean, half_width } = number::estimate_parts(&estimate, metric.unit);
+    let is_exact = estimate
+        .half_width
+        .is_some_and(|half_width| is_rounding_error(half_width, estimate.mean));
+    EstimateParts {
+        mean: mean + unit,
+        half_width: half_width.filter(|_| !is_exact),
+    }
+}
+
+/// Converts a success rate to an error rate in percent.
+fn error_percent(success_rate: Interval) -> Interval {
+    Interval {
+        mean: 100.0 * (1.0 - success_rate.mean),
+        half_width: success_rate.half_width.map(|half_width| 100.0 * half_width),
+        ..success_rate
+    }
+}

@@ -1,0 +1,159 @@
+//! The table of an HTML report with several settings: one row per setting, and one column per
+//! alternative.
+
+use lbsim_analysis::comparison::{Alternative, Comparison, Setting};
+use sim_core::report::MetricId;
+use sim_core::report::stability::Verdict;
+
+use super::context::ReportContext;
+use super::{ColoredName, escape};
+use crate::format::number::{self, EstimateParts};
+
+/// The most rows that are shown. The CSV data at the end of the report has all of them.
+const MAX_ROWS: usize = 40;
+
+/// The most alternatives that are shown.
+const MAX_COLUMNS: usize = 8;
+
+/// The longest value of an axis that is shown in full, in characters.
+const MAX_VALUE_CHARS: usize = 28;
+
+/// Renders the table and the note below it. The columns are in the order of `names`.
+pub(super) fn table(
+    context: &ReportContext<'_>,
+    comparison: &Comparison<'_>,
+    names: &[ColoredName<'_>],
+) -> String {
+    let metric = comparison.ranked_on.metric;
+    let columns = &names[..names.len().min(MAX_COLUMNS)];
+    // Keys are long and have no spaces, so they may wrap after a dot.
+    let key_headers = comparison.settings[0].keys.iter().map(|(key, _)| {
+        format!(
+            "<th scope=\"col\">{}</th>",
+            escape(key).replace('.', ".<wbr>")
+        )
+    });
+    let name_headers = columns.iter().map(|ColoredName { name, class }| {
+        let (name, params) = (escape(name), escape(&context.distinguishing_params(name)));
+        format!("<th scope=\"col\" class=\"{class}\">{name}<br><small>{params}</small></th>")
+    });
+    let rows = comparison.settings.iter().take(MAX_ROWS);
+    let rows = rows.map(|setting| row(setting, metric.unit, columns));
+    let omitted = [
+        (comparison.settings.len().saturating_sub(MAX_ROWS), "rows"),
+        (names.len() - columns.len(), "columns"),
+    ];
+    let omitted = omitted
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, noun)| format!(" {count} more {noun} are in the numbers."));
+    format!(
+        "<div class=\"scroll\"><table class=\"settings\"><thead><tr>{}</tr></thead>\n\
+         <tbody>{}</tbody></table></div>\n\
+         <p class=\"note\">{} [{}]. Bold: the best of a row, and those that do not differ significantly from it. \
+         In parentheses: no steady state. No answer: the share of requests that failed.{}</p>\n",
+        key_headers.chain(name_headers).collect::<String>(),
+        rows.collect::<String>(),
+        metric.name,
+        metric.unit,
+        omitted.collect::<String>()
+    )
+}
+
+fn row(setting: &Setting<'_>, unit: &str, columns: &[ColoredName<'_>]) -> String {
+    let values = setting.keys.iter();
+    let values =
+        values.map(|(_, value)| format!("<th scope=\"row\">{}</th>", escape(&truncate(value))));
+    let leaders = setting.leaders();
+    let cells = columns.iter().map(|column| {
+        let mut alternatives = setting.alternatives.iter();
+        let Some(alternative) = alternatives.find(|alternative| alternative.name == column.name)
+        else {
+            return "<td></td>".to_owned();
+        };
+        let is_leader = leaders.iter().any(|leader| leader.name == column.name);
+        let class = if is_leader { " class=\"good\"" } else { "" };
+        format!("<td{class}>{}</td>", cell_content(alternative, unit))
+    });
+    format!("<tr>{}</tr>\n", values.chain(cells).collect::<String>())
+}
+
+/// Renders the estimate of an alternative and, unless it is stable, its error rate.
+fn cell_content(
+    Alternative {
+        point, estimate, ..
+    }: &Alternative<'_>,
+    unit: &str,
+) -> String {
+    let EstimateParts { mean, half_width } = match estimate {
+        Some(estimate) => number::estimate_parts(estimate, unit),
+        // There is no latency if no request got a response.
+        None => EstimateParts {
+            mean: "-".to_owned(),
+            half_width: None,
+        },
+    };
+    let mean = if point.is_steady() {
+        escape(&mean)
+    } else {
+        format!("({})", escape(&mean))
+    };
+    let half_width =
+        half_width.map_or_else(String::new, |text| format!(" <small>± {text}</small>"));
+    let error_rate = 1.0 - point.mean(MetricId::SuccessRate).unwrap_or(1.0);
+    if point.verdict() == Some(Verdict::Stable) || error_rate == 0.0 {
+        return mean + &half_width;
+    }
+    let error_rate = number::percent(error_rate, error_rate);
+    format!("{mean}{half_width}<br><small class=\"bad\">no answer {error_rate}</small>")
+}
+
+fn truncate(value: &str) -> String {
+    if value.chars().count() <= MAX_VALUE_CHARS {
+        return value.to_owned();
+    }
+    value
+        .chars()
+        .take(MAX_VALUE_CHARS - 1)
+        .chain(['…'])
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_analysis::comparison::fixtures::results_from_csv;
+    use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare};
+
+    use super::*;
+
+    #[test]
+    fn a_cell_shows_the_error_rate_of_a_failing_point() {
+        let results = results_from_csv(
+            "policy,success_rate,ok,arrived,offered_load,latency_ms_p99\n\
+             a,0.9999,0.9999,1,0.9,10\nb,0.1,0.1,1,0.9,10\nc,0,0,1,0.9,\n",
+        );
+        let comparison =
+            compare(&results, POLICY_KEY, RankingMetric::default()).expect("the policy varies");
+        for (name, expected) in [
+            ("a", "<td class=\"good\">10</td>"),
+            (
+                "b",
+                "<td>10<br><small class=\"bad\">no answer 90 %</small></td>",
+            ),
+            (
+                "c",
+                "<td>-<br><small class=\"bad\">no answer 100 %</small></td>",
+            ),
+        ] {
+            let row = row(
+                &comparison.settings[0],
+                "ms",
+                &[ColoredName {
+                    name,
+                    class: String::new(),
+                }],
+            );
+            assert_eq!(row, format!("<tr>{expected}</tr>\n"));
+        }
+    }
+}

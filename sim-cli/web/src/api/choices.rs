@@ -1,0 +1,110 @@
+//! `GET /choices`: everything that the page needs at startup.
+
+use bench_harness::files;
+use lbsim_render::wizard::Question;
+use lbsim_render::wizard::fleet::{FIRST_WEB_QUESTION, FORM};
+use serde::Serialize;
+use sim_core::config::{PRESETS, PolicyConfig, Preset, SYSTEMS};
+
+use super::session::{OpenedFile, START_SCENARIO};
+
+#[derive(Serialize)]
+pub(super) struct Choices<'s> {
+    policies: Vec<PolicyChoice>,
+    /// The file that was passed to `lbsim ui`.
+    opened: Option<OpenedFile<'s>>,
+    /// The scenario of the start page.
+    start: &'static str,
+    samples: Vec<SampleChoice>,
+    /// The steps of `data/tour.toml`.
+    tour: toml::Value,
+    /// The text fields of the form that describes a fleet.
+    questions: Vec<FormField>,
+}
+
+#[derive(Serialize)]
+struct PolicyChoice {
+    name: &'static str,
+    /// The name of the real proxy. Policies that model no proxy have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    title: Option<&'static str>,
+    about: String,
+    /// The heading under which the policy is listed.
+    group: &'static str,
+}
+
+#[derive(Serialize)]
+struct SampleChoice {
+    name: &'static str,
+    about: String,
+    /// The heading under which the sample is listed: the question that it answers.
+    group: String,
+    toml: &'static str,
+}
+
+#[derive(Serialize)]
+struct FormField {
+    text: String,
+    example: String,
+}
+
+impl<'s> Choices<'s> {
+    pub(super) fn new(opened: Option<OpenedFile<'s>>) -> Self {
+        let questions = FORM.questions().into_iter().skip(FIRST_WEB_QUESTION);
+        let questions = questions.map(|Question { text, example, .. }| FormField { text, example });
+        let mut tour: toml::Table = files::text("tour.toml")
+            .parse()
+            .expect("tour.toml is valid");
+        Self {
+            policies: policies(),
+            opened,
+            start: START_SCENARIO,
+            samples: samples(),
+            tour: tour.remove("step").expect("tour.toml has steps"),
+            questions: questions.collect(),
+        }
+    }
+}
+
+/// Lists the proxies, then their presets, then the policies that are not presets.
+fn policies() -> Vec<PolicyChoice> {
+    let systems = SYSTEMS.iter().map(|system| PolicyChoice {
+        name: system.name,
+        title: Some(system.title),
+        about: system.describe(&system.variant()),
+        group: "Systems as most people configure them",
+    });
+    let presets = PRESETS.iter().map(|preset| {
+        let policy = PolicyConfig::called(preset.name).expect("every preset is a policy");
+        // The full description may name another proxy that uses the same algorithm.
+        let (first_letter, rest) = policy.mechanism().split_at(1);
+        PolicyChoice {
+            name: preset.name,
+            title: Some(preset.system),
+            about: first_letter.to_uppercase() + rest,
+            group: "The same with another selection",
+        }
+    });
+    let others = lbsim_analysis::policies()
+        .filter(|policy| Preset::named(policy.name()).is_none())
+        .map(|policy| PolicyChoice {
+            name: policy.name(),
+            title: None,
+            about: policy.about().to_owned(),
+            group: "Policies alone",
+        });
+    systems.chain(presets).chain(others).collect()
+}
+
+fn samples() -> Vec<SampleChoice> {
+    let mut choices = Vec::new();
+    for (question, samples) in files::questions() {
+        choices.extend(samples.into_iter().map(|sample| SampleChoice {
+            name: sample.name,
+            about: files::about(sample.text),
+            group: question.clone(),
+            toml: sample.text,
+        }));
+    }
+    choices
+}

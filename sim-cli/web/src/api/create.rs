@@ -1,0 +1,111 @@
+//! `POST /new` and `POST /import`: create a scenario from a form, or from a proxy's configuration
+//! and access logs.
+
+use std::io::Cursor;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lbsim_analysis::scenario::has_any;
+use lbsim_import::{Files, Input, Known};
+use lbsim_render::wizard::fleet::file_from_web_form;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sim_core::config::TraceConfig;
+
+use super::{ApiError, parse_body, to_json};
+
+/// The response that holds only a scenario.
+#[derive(Serialize)]
+struct ScenarioResponse {
+    toml: String,
+}
+
+#[derive(Deserialize)]
+struct ImportRequest {
+    /// A proxy configuration or a scenario. It may be empty if there are logs.
+    text: String,
+    #[serde(default)]
+    logs: Vec<Upload>,
+    /// The request rate, such as `90/s`, if the files do not give it.
+    rate: Option<String>,
+    /// The utilization of the servers, such as `45%`, if the files do not give it.
+    utilization: Option<String>,
+}
+
+/// A file that the user selected in the page.
+#[derive(Deserialize)]
+struct Upload {
+    name: String,
+    /// The bytes of the file, which may be compressed.
+    base64: String,
+}
+
+#[derive(Serialize)]
+struct ImportResponse<F> {
+    /// The scenario. Its leading comment says what was understood and what should be checked.
+    toml: String,
+    /// A one-line summary of what the files describe.
+    summary: Option<F>,
+    missing: MissingInputs,
+}
+
+/// The values that had to be assumed, so that the page should ask for them.
+#[derive(Serialize)]
+struct MissingInputs {
+    rate: bool,
+    utilization: bool,
+}
+
+/// Creates a scenario from an array of answers to the questions of `lbsim new`.
+pub(super) fn from_answers(body: &[u8]) -> Result<Value, ApiError> {
+    let toml = file_from_web_form(&parse_body(body)?)?;
+    Ok(to_json(&ScenarioResponse { toml }))
+}
+
+/// Creates a scenario from a proxy configuration and access logs. A text that already is a scenario
+/// is returned unchanged.
+pub(super) fn from_files(body: &[u8]) -> Result<Value, ApiError> {
+    let ImportRequest {
+        text,
+        logs,
+        rate,
+        utilization,
+    } = parse_body(body)?;
+    if has_any(&text, &["servers"]) {
+        return Ok(to_json(&ScenarioResponse { toml: text }));
+    }
+    let rate = rate.as_deref().map(str::parse).transpose();
+    let slots = utilization.as_deref().map(str::parse).transpose();
+    let known = Known {
+        rate: rate.map_err(ApiError::unprocessable)?,
+        slots: slots.map_err(ApiError::unprocessable)?,
+        bad_lines_max: TraceConfig::default().bad_lines_max,
+        ..Known::default()
+    };
+    let mut files = Files::default();
+    let mut add = |name: String, bytes: Vec<u8>| {
+        let bytes = Box::new(Cursor::new(bytes));
+        files
+            .add(Input { name, bytes })
+            .map_err(ApiError::unprocessable)
+    };
+    if logs.is_empty() || !text.trim().is_empty() {
+        add("the pasted text".to_owned(), text.into_bytes())?;
+    }
+    for Upload { name, base64 } in logs {
+        add(
+            name,
+            STANDARD.decode(base64).map_err(ApiError::bad_request)?,
+        )?;
+    }
+    // No trace is written, because a browser has no file system.
+    let imported = files
+        .import(&known, None)
+        .map_err(ApiError::unprocessable)?;
+    let [rate, utilization] = imported.lacks();
+    Ok(to_json(&ImportResponse {
+        toml: imported.scenario(),
+        summary: imported.found.first(),
+        missing: MissingInputs { rate, utilization },
+    }))
+}
