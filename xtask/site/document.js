@@ -15,7 +15,7 @@ const seen = new IntersectionObserver(entries => {
 async function show(image) {
   const name = image.parentElement.hash.split('.')[1];
   const { toml } = (await (samples ??= scenarios())).find(sample => sample.name === name);
-  const film = await engine('/film', JSON.stringify({ toml }));
+  const film = await engine('/animation', JSON.stringify({ toml }));
   const figure = document.createElement('div');
   image.replaceWith(figure);
   // A click on the film is not one on the link around it.

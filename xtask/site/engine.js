@@ -86,7 +86,7 @@ const engine = (() => {
       Array.from({ length: count }, (_, index) => JSON.stringify({ ...request, ...own(index) }));
     const [bodies, parts] = {
       // Without names it has two policies. Fleets behind each other are all in the first run, and the others are refused.
-      '/film': [each(request.sides?.length || 2, run => ({ run })), joined],
+      '/animation': [each(request.sides?.length || 2, run => ({ run })), joined],
       '/drill': [each(WORKERS, index => ({ worker: [index, WORKERS] })), shared],
     }[path] ?? [[body]];
     const readers = await Promise.all(bodies.map(body => run(path, body, signal)));

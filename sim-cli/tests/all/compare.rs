@@ -1,9 +1,9 @@
-//! `lbsim compare` on files and on folders of results.
+//! Tests `lbsim compare` on scenario files, sweep files and result directories.
 
 use crate::room::{Room, SMALL, has};
 
 #[test]
-fn wrong_input_is_exit_code_2() {
+fn invalid_input_exits_with_code_2() {
     let room = Room::small(SMALL);
     std::fs::create_dir(room.path("empty")).expect("made");
     room.quietly("run small.toml --set policy=random --out one");
@@ -25,10 +25,9 @@ fn wrong_input_is_exit_code_2() {
     }
 }
 
-/// Goal: a file is simulated and compared, and the folder of its results gives the same answer.
-/// The target is out of reach, so there are as many replications as allowed.
+/// The precision target is out of reach, so the scenario gets the maximum number of replications.
 #[test]
-fn a_file_and_its_results_give_the_same_answer() {
+fn a_file_and_its_saved_results_give_the_same_comparison() {
     let target = "warmup = \"auto\"\nreplications_max = 3\ntarget.latency_ms_mean = \"0.001%\"";
     let scenario = SMALL.replace("warmup = \"200ms\"", target);
     let room = Room::small(&scenario);
@@ -46,10 +45,10 @@ fn a_file_and_its_results_give_the_same_answer() {
     room.write("sweep.toml", sweep);
     room.sweep("swept");
     for (file, results) in [("small.toml", "out"), ("sweep.toml", "swept")] {
-        let of_results = room.prints(&format!("compare {results}"));
+        let from_results = room.prints(&format!("compare {results}"));
         assert_eq!(
             room.prints(&format!("compare {file} --threads 1")),
-            of_results
+            from_results
         );
     }
 }

@@ -1,4 +1,5 @@
-//! `lbsim ui`: whom it answers, what it reads, and that it says what `lbsim run` says.
+//! Tests the HTTP server of `lbsim ui`: access control, file access, and that its responses match
+//! the output of the other commands.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::room::{Room, SMALL, has, run};
 
-/// A server in a folder of its own; it ends with this.
+/// A running `lbsim ui` in its own temporary directory. Dropping it kills the process.
 struct Ui {
     room: Room,
     process: Child,
@@ -58,14 +59,15 @@ impl Ui {
         }
     }
 
-    /// Sends any text.
+    /// Opens a connection and sends raw bytes.
     fn send(&self, text: &[u8]) -> TcpStream {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).expect("connected");
-        // The server may refuse before it has read everything.
+        // The server may reject the request before it has read all of it.
         let _ = stream.write_all(text);
         stream
     }
 
+    /// Sends an authorized request. `line` is the method and the path.
     fn request(&self, line: &str, body: &str) -> TcpStream {
         let Self { port, token, .. } = self;
         let length = body.len();
@@ -78,20 +80,25 @@ impl Ui {
         )
     }
 
-    /// Status and content.
+    /// Sends an authorized request, and returns the status and the JSON body of the response.
     fn ask(&self, line: &str, body: &str) -> (u16, Value) {
-        let (status, _, content) = answer(self.request(line, body));
+        let (status, _, content) = read_response(self.request(line, body));
         (status, serde_json::from_slice(&content).expect("JSON"))
     }
 
-    /// The first and the last line of a film, and what is between them.
-    fn film(&self, request: &Value) -> (Value, Vec<u8>, Value) {
-        let (status, _, mut film) = answer(self.request("POST /film", &request.to_string()));
-        assert_eq!(status, 200, "{}", String::from_utf8_lossy(&film));
-        let end = film.iter().position(|&byte| byte == b'\n').expect("a line");
-        let mut frames = film.split_off(end + 1);
-        let header: Value = serde_json::from_slice(&film).expect("JSON");
-        // Fleets behind each other have servers of their own, policies the same.
+    /// Requests an animation, and returns its header, its frames and its final line.
+    fn animation(&self, request: &Value) -> (Value, Vec<u8>, Value) {
+        let (status, _, mut animation) =
+            read_response(self.request("POST /animation", &request.to_string()));
+        assert_eq!(status, 200, "{}", String::from_utf8_lossy(&animation));
+        let end = animation
+            .iter()
+            .position(|&byte| byte == b'\n')
+            .expect("a line");
+        let mut frames = animation.split_off(end + 1);
+        let header: Value = serde_json::from_slice(&animation).expect("JSON");
+        // Each tier of a multi-tier system has its own number of servers. Policies share one
+        // number.
         let servers = |side: &Value| {
             side["fleet"]["servers"]
                 .as_u64()
@@ -107,14 +114,15 @@ impl Ui {
     }
 }
 
-/// A request about a scenario.
-fn of(toml: &str) -> String {
+/// Returns the body of a request about the scenario `toml`.
+fn scenario_body(toml: &str) -> String {
     json!({ "toml": toml }).to_string()
 }
 
-fn answer(mut stream: TcpStream) -> (u16, String, Vec<u8>) {
+/// Reads a response, and returns its status, its head and its body.
+fn read_response(mut stream: TcpStream) -> (u16, String, Vec<u8>) {
     let mut bytes = Vec::new();
-    // A refused request may end with a reset.
+    // A rejected request may end with a connection reset.
     let _ = stream.read_to_end(&mut bytes);
     let end = bytes
         .windows(4)
@@ -130,7 +138,7 @@ fn answer(mut stream: TcpStream) -> (u16, String, Vec<u8>) {
 }
 
 #[test]
-fn only_its_own_page_is_answered() {
+fn only_authorized_requests_are_served() {
     let ui = Ui::new(SMALL);
     let (port, token) = (ui.port, &ui.token);
     assert_eq!(token.len(), 32, "128 bits");
@@ -174,8 +182,8 @@ fn only_its_own_page_is_answered() {
             403,
         ),
         (format!("GET /own.toml HTTP/1.1\r\n{host}{key}\r\n"), 404),
-        (format!("OPTIONS /film HTTP/1.1\r\n{host}\r\n"), 403),
-        (format!("GET /film HTTP/1.1\r\n{host}{key}\r\n"), 404),
+        (format!("OPTIONS /animation HTTP/1.1\r\n{host}\r\n"), 403),
+        (format!("GET /animation HTTP/1.1\r\n{host}{key}\r\n"), 404),
         (
             format!("POST /run HTTP/1.1\r\n{host}{key}Content-Length: 33554433\r\n\r\n"),
             413,
@@ -189,22 +197,23 @@ fn only_its_own_page_is_answered() {
             411,
         ),
         (
-            format!("POST /film HTTP/1.1\r\n{host}{key}Content-Length: 2\r\n\r\n{{}}"),
+            format!("POST /animation HTTP/1.1\r\n{host}{key}Content-Length: 2\r\n\r\n{{}}"),
             400,
         ),
         (choices(&format!("Long: {long}\r\n")), 431),
         ("\0\u{1}nonsense\r\n\r\n".to_owned(), 400),
     ] {
-        let (status, head, _) = answer(ui.send(text.as_bytes()));
+        let (status, head, _) = read_response(ui.send(text.as_bytes()));
         assert_eq!(status, expected, "{text}{head}");
         assert!(!head.contains("Access-Control"), "{head}");
     }
-    let (status, head, page) = answer(ui.send(format!("GET / HTTP/1.1\r\n{host}\r\n").as_bytes()));
+    let (status, head, page) =
+        read_response(ui.send(format!("GET / HTTP/1.1\r\n{host}\r\n").as_bytes()));
     let page = String::from_utf8(page).expect("UTF-8");
     assert!(status == 200 && page.contains("</html>") | page.contains("<script>"));
     assert!(
         !page.contains(token.as_str()),
-        "who reads the page has no token"
+        "the page is served without a token, so it must not contain it"
     );
     let policy = [
         "default-src 'none'",
@@ -215,9 +224,9 @@ fn only_its_own_page_is_answered() {
     assert!(!head.contains("unsafe"), "{head}");
 }
 
-/// Any user of a computer can open connections, and sees the arguments of the browser.
+/// Any local user can open connections to the server, and can see the browser's command line.
 #[test]
-fn other_users_get_no_token_and_lock_nobody_out() {
+fn other_local_users_cannot_get_the_token_or_block_the_server() {
     let ui = Ui::new(SMALL);
     let silent: Vec<TcpStream> = (0..100).map(|_| ui.send(b"")).collect();
     assert_eq!(ui.ask("GET /choices", "").0, 200);
@@ -248,16 +257,15 @@ fn other_users_get_no_token_and_lock_nobody_out() {
     has(page, &["600\n", "url=http://127.0.0.1:"]);
 }
 
-/// Whatever a request holds, the next one is answered.
 #[test]
-fn no_request_ends_the_server() {
+fn invalid_requests_get_errors_and_the_server_keeps_running() {
     let mut ui = Ui::new("this is no scenario");
     let (status, choices) = ui.ask("GET /choices", "");
     assert_eq!(
-        (status, &choices["own"]["toml"]),
+        (status, &choices["opened"]["toml"]),
         (200, &"this is no scenario".into())
     );
-    let film = |toml: &str, edits: Value, sides: Value| {
+    let animation = |toml: &str, edits: Value, sides: Value| {
         json!({ "toml": toml, "edits": edits, "sides": sides }).to_string()
     };
     let none = || json!([]);
@@ -273,40 +281,58 @@ fn no_request_ends_the_server() {
         "empirical = { file = \"other.csv\" }",
     );
     for (body, part) in [
-        (film("name = ", none(), none()), "not TOML"),
-        (film(&"[".repeat(100_000), none(), none()), "not TOML"),
+        (animation("name = ", none(), none()), "not TOML"),
+        (animation(&"[".repeat(100_000), none(), none()), "not TOML"),
         (
-            film(&SMALL.replace("2s", "\u{1f980}"), none(), none()),
+            animation(&SMALL.replace("2s", "\u{1f980}"), none(), none()),
             "duration",
         ),
         (
-            film(SMALL, json!([{ "set": "a.b.c", "to": "1" }]), none()),
+            animation(SMALL, json!([{ "set": "a.b.c", "to": "1" }]), none()),
             "a",
         ),
         (
-            film(SMALL, json!([{ "remove": "faults.7" }]), none()),
+            animation(SMALL, json!([{ "remove": "faults.7" }]), none()),
             "cannot be changed",
         ),
-        (film(SMALL, none(), json!(["randon"])), "random"),
-        (film(SMALL, none(), json!(["ring_hash", "random"])), "keys"),
-        (film(SMALL, none(), json!(["random", "random"])), "twice"),
-        (film(&long, none(), none()), "too long to be shown"),
-        (film(&trace("own.csv"), none(), none()), "not read here"),
-        (film(&trace("/etc/passwd"), none(), none()), "not read here"),
-        (film(&quantiles, none(), none()), "not read here"),
+        (animation(SMALL, none(), json!(["randon"])), "random"),
+        (
+            animation(SMALL, none(), json!(["ring_hash", "random"])),
+            "keys",
+        ),
+        (
+            animation(SMALL, none(), json!(["random", "random"])),
+            "twice",
+        ),
+        (animation(&long, none(), none()), "too long to be shown"),
+        (
+            animation(&trace("own.csv"), none(), none()),
+            "not read here",
+        ),
+        (
+            animation(&trace("/etc/passwd"), none(), none()),
+            "not read here",
+        ),
+        (animation(&quantiles, none(), none()), "not read here"),
     ] {
-        let (status, errors) = ui.ask("POST /film", &body);
+        let (status, errors) = ui.ask("POST /animation", &body);
         assert_eq!(status, 422, "{errors}");
         assert!(
             errors["errors"].to_string().contains(part),
             "{part}: {errors}"
         );
     }
-    let none_there = json!({ "toml": SMALL, "run": 2 }).to_string();
-    assert_eq!(ui.ask("POST /film", &none_there).0, 422);
+    let too_large =
+        |toml: &str| ui.ask("POST /animation", &scenario_body(toml)).1["too_large"].clone();
+    assert_eq!([too_large(&long), too_large("name = 1")], [true, false]);
+    let missing_run = json!({ "toml": SMALL, "run": 2 }).to_string();
+    assert_eq!(ui.ask("POST /animation", &missing_run).0, 422);
     assert_eq!(ui.ask("POST /nothing", "").0, 404);
-    // The place of an error is that in the editor.
-    let (_, errors) = ui.ask("POST /run", &of(&SMALL.replace("count = 2", "count = 0")));
+    // An error has its position in the text of the editor.
+    let (_, errors) = ui.ask(
+        "POST /run",
+        &scenario_body(&SMALL.replace("count = 2", "count = 0")),
+    );
     let error = &errors["errors"][0];
     assert_eq!(
         [&error["line"], &error["column"], &error["end_column"]],
@@ -316,26 +342,28 @@ fn no_request_ends_the_server() {
     assert_eq!(
         ui.process.try_wait().expect("a process"),
         None,
-        "it goes on"
+        "the server still runs"
     );
 }
 
 #[test]
-fn a_film_ends_with_what_run_says() {
+fn an_animation_ends_with_the_metrics_of_lbsim_run() {
     let ui = Ui::new(SMALL);
     let edits = json!([{ "set": "workload.arrivals.poisson.rate", "to": "80%" },
         { "add": "faults", "to": "{ at = '1s', for = '500ms', crash = { servers = '3..4', silent = true } }" }]);
     let sides = json!(["random", "haproxy_leastconn"]);
-    let (header, frames, last) = ui.film(&json!({ "toml": SMALL, "edits": edits, "sides": sides }));
+    let (header, frames, last) =
+        ui.animation(&json!({ "toml": SMALL, "edits": edits, "sides": sides }));
     assert_eq!(
         [&header["servers"], &header["frames"], &header["nodes"]],
         [10, 40, 2]
     );
     assert_eq!(header["sides"][1]["policy"], "haproxy_leastconn");
-    let held = |key: &str| [&header["sides"][0][key], &header["sides"][1][key]].map(Value::as_f64);
+    let per_side =
+        |key: &str| [&header["sides"][0][key], &header["sides"][1][key]].map(Value::as_f64);
     // HAProxy retries three times, and no server reports to it.
-    assert_eq!(held("retries"), [Some(0.0), Some(3.0)]);
-    assert_eq!(held("heartbeat_ms"), [Some(100.0), None]);
+    assert_eq!(per_side("retries"), [Some(0.0), Some(3.0)]);
+    assert_eq!(per_side("heartbeat_ms"), [Some(100.0), None]);
     let event = &header["events"][0];
     assert_eq!(
         (&event["kind"], &event["ids"]),
@@ -358,7 +386,7 @@ fn a_film_ends_with_what_run_says() {
     }
     let run = ui.room.prints("run saved.toml --json");
     let run: Value = serde_json::from_str(&run).expect("JSON");
-    let (status, shown) = ui.ask("POST /run", &of(toml));
+    let (status, shown) = ui.ask("POST /run", &scenario_body(toml));
     assert_eq!((status, &shown["policies"]), (200, &run["policies"]));
     let summary = ui.room.prints("run saved.toml");
     assert!(
@@ -367,86 +395,86 @@ fn a_film_ends_with_what_run_says() {
     );
 }
 
-/// Goal: the page hears of accidents before the line, and of both as `lbsim drill` says it. The film of an accident can be played
-/// meanwhile, whatever the file says of faults, policies and bounds.
+/// The page gets the results of the failure tests before the recommendation. It can animate a test
+/// in the meantime, even if the scenario has assertions about other policies.
 #[test]
-fn a_drill_says_what_it_knows_and_goes_on_beside_films() {
+fn a_drill_streams_its_progress_while_animations_are_played() {
     let policies = "[policy.lowest_latency]\n[policy.random]";
-    let own = SMALL
+    let scenario = SMALL
         .replace(policies, "[policy.haproxy_leastconn]")
         .replace("60%", "100/s");
-    let own = own + "\"haproxy_leastconn.success_rate\" = \">= 0.5\"\n";
-    let ui = Ui::new(&own);
-    let lines = BufReader::new(ui.request("POST /drill", &of(&own)))
+    let scenario = scenario + "\"haproxy_leastconn.success_rate\" = \">= 0.5\"\n";
+    let ui = Ui::new(&scenario);
+    let lines = BufReader::new(ui.request("POST /drill", &scenario_body(&scenario)))
         .lines()
         .map_while(Result::ok);
     let mut lines = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
-    let played = |known: &Value| {
-        let film = &known["accidents"][0]["films"][0];
-        let (header, _, last) =
-            ui.film(&json!({ "toml": own, "edits": film["edits"], "sides": film["sides"] }));
-        let answered =
+    let played = |progress: &Value| {
+        let animation = &progress["accidents"][0]["films"][0];
+        let (header, _, last) = ui.animation(
+            &json!({ "toml": scenario, "edits": animation["edits"], "sides": animation["sides"] }),
+        );
+        let success_rate =
             |side: usize| last["sides"][side]["metrics"]["success_rate"]["mean"].as_f64();
-        assert_eq!(header["events"][0]["from_s"], known["begin_s"]);
-        [0, 1].map(answered)
+        assert_eq!(header["events"][0]["from_s"], progress["begin_s"]);
+        [0, 1].map(success_rate)
     };
     let first = lines.next().expect("accidents");
     assert_eq!(first["accidents"][0]["figures"][0]["mark"], "✗", "{first}");
     assert!(matches!(played(&first), [Some(..0.99), None]) && first["steps"] == json!([]));
     let advice = lines.next().expect("a line");
-    let [today, changed] = played(&advice).map(|answered| 1.0 - answered.expect("a side"));
-    assert!(changed < today / 2.0, "{changed} fail instead of {today}");
+    let [current, changed] =
+        played(&advice).map(|success_rate| 1.0 - success_rate.expect("a side"));
+    assert!(
+        changed < current / 2.0,
+        "{changed} fail instead of {current}"
+    );
     let [worst, step] = [&advice["accidents"][0], &advice["steps"][0]];
-    let said = [
+    let texts = [
         &worst["title"],
         &worst["outcome"],
         &step["what"],
         &step["lines"][0],
     ];
-    let said = said.map(|text| text.as_str().expect("a text")).join(" ");
+    let texts = texts.map(|text| text.as_str().expect("a text")).join(" ");
     has(
-        &said,
+        &texts,
         &[
             "Your worst accident: ",
             "With the change ",
             "Write in `backend`",
         ],
     );
-    let (_, wrong) = ui.ask("POST /drill", &of(""));
-    assert!(wrong["errors"].is_array(), "{wrong}");
+    let (_, errors_body) = ui.ask("POST /drill", &scenario_body(""));
+    assert!(errors_body["errors"].is_array(), "{errors_body}");
 }
 
 #[test]
-fn a_fleet_comes_from_answers_or_from_a_configuration() {
+fn a_scenario_is_created_from_a_form_or_imported() {
     let ui = Ui::new(SMALL);
     let (status, new) = ui.ask(
         "POST /new",
         r#"["9", "100/s", "60ms", "", "db,cores=4,connections=9,time=5ms"]"#,
     );
-    let (header, ..) = ui.film(&json!({ "toml": new["toml"] }));
+    let (header, ..) = ui.animation(&json!({ "toml": new["toml"] }));
     assert_eq!(
         (status, &header["servers"], &header["groups"][0]["slots"]),
         (200, &json!(9), &json!(12))
     );
-    let (status, wrong) = ui.ask("POST /new", r#"["9", "100/s", "60", "2", ""]"#);
+    let (status, errors_body) = ui.ask("POST /new", r#"["9", "100/s", "60", "2", ""]"#);
     assert_eq!(
-        (status, &wrong["errors"][0]["question"]),
+        (status, &errors_body["errors"][0]["question"]),
         (422, &json!(2)),
-        "{wrong}"
+        "{errors_body}"
     );
 
     let proxy = "backend app\n  balance leastconn\n  server a 10.0.0.1:80 check\n  server b 10.0.0.2:80 check\n";
-    let import = |text: &str, answers: Value| {
-        ui.ask(
-            "POST /import",
-            &json!({ "text": text, "answers": answers }).to_string(),
-        )
-    };
-    let none = || json!([null, null]);
-    assert_eq!(import(proxy, none()).1["lacks"], json!([true, true]));
-    let (_, imported) = import(proxy, json!(["90/s", "45%"]));
-    assert_eq!(imported["lacks"], json!([false, false]));
-    let (header, ..) = ui.film(&json!({ "toml": imported["toml"] }));
+    let import = |request: Value| ui.ask("POST /import", &request.to_string());
+    let missing = |is_missing: bool| json!({ "rate": is_missing, "utilization": is_missing });
+    assert_eq!(import(json!({ "text": proxy })).1["missing"], missing(true));
+    let (_, imported) = import(json!({ "text": proxy, "rate": "90/s", "utilization": "45%" }));
+    assert_eq!(imported["missing"], missing(false));
+    let (header, ..) = ui.animation(&json!({ "toml": imported["toml"] }));
     assert_eq!([&header["servers"], &header["requests_per_s"]], [2.0, 90.0]);
     assert!(
         header["load"]
@@ -454,8 +482,14 @@ fn a_fleet_comes_from_answers_or_from_a_configuration() {
             .is_some_and(|load| (load - 0.45).abs() < 1e-3),
         "{header}"
     );
-    assert_eq!(import(SMALL, none()), (200, json!({ "toml": SMALL })));
-    assert_eq!(import("neither a log nor a configuration", none()).0, 422);
+    assert_eq!(
+        import(json!({ "text": SMALL })),
+        (200, json!({ "toml": SMALL }))
+    );
+    assert_eq!(
+        import(json!({ "text": "neither a log nor a configuration" })).0,
+        422
+    );
 
     // Ten requests per second for 30 s, each 50 ms long.
     let line = |number: u32| {
@@ -466,10 +500,9 @@ fn a_fleet_comes_from_answers_or_from_a_configuration() {
     };
     let base64 = STANDARD.encode((0..=300).map(line).collect::<Vec<_>>().concat());
     let logs = json!([{ "name": "access.log", "base64": base64 }]);
-    let request = json!({ "text": proxy, "logs": logs, "answers": [null, "25%"] });
-    let (_, imported) = ui.ask("POST /import", &request.to_string());
-    assert_eq!(imported["lacks"], json!([false, false]), "{imported}");
-    let (header, ..) = ui.film(&json!({ "toml": imported["toml"] }));
+    let (_, imported) = import(json!({ "text": proxy, "logs": logs, "utilization": "25%" }));
+    assert_eq!(imported["missing"], missing(false), "{imported}");
+    let (header, ..) = ui.animation(&json!({ "toml": imported["toml"] }));
     assert!(
         header["requests_per_s"]
             .as_f64()
@@ -484,29 +517,35 @@ fn the_trace_of_the_opened_file_can_be_played() {
         "trace = { file = \"own.csv\" }",
     );
     let ui = Ui::new(&scenario);
-    let (header, _, last) = ui.film(&json!({ "toml": scenario }));
+    let (header, _, last) = ui.animation(&json!({ "toml": scenario }));
     assert!(
         header["requests_per_s"].as_f64() > Some(0.0) && last["sides"].is_array(),
         "{last}"
     );
-    let (status, _) = ui.ask("POST /run", &of(&scenario.replace("own.csv", "other.csv")));
+    let (status, _) = ui.ask(
+        "POST /run",
+        &scenario_body(&scenario.replace("own.csv", "other.csv")),
+    );
     assert_eq!(status, 422);
-    // Those of the samples too.
+    // The traces of the samples are allowed too.
     let (_, choices) = ui.ask("GET /choices", "");
     let samples = choices["samples"].as_array().expect("a list");
     let sample = samples
         .iter()
         .find(|sample| sample["name"] == "trace-functions")
         .expect("there");
-    let (_, _, last) = ui.film(&json!({ "toml": sample["toml"] }));
+    let (_, _, last) = ui.animation(&json!({ "toml": sample["toml"] }));
     assert!(last["sides"].is_array(), "{last}");
 }
 
-/// `nc -N` says at once that it sends nothing more, and waits.
+/// A client such as `nc -N` closes its sending side immediately, and then waits for the response.
 #[test]
-fn a_client_that_has_said_all_gets_its_answer() {
+fn a_half_closed_connection_gets_its_response() {
     let ui = Ui::new(SMALL);
-    let mut stream = ui.request("POST /run", &of(&SMALL.replace("\"2s\"", "\"300s\"")));
+    let mut stream = ui.request(
+        "POST /run",
+        &scenario_body(&SMALL.replace("\"2s\"", "\"300s\"")),
+    );
     stream.shutdown(Shutdown::Write).expect("open");
     let mut text = String::new();
     stream.read_to_string(&mut text).expect("an answer");
@@ -516,20 +555,25 @@ fn a_client_that_has_said_all_gets_its_answer() {
     );
 }
 
-/// Films that would take minutes end as soon as another is asked for, or nobody reads them.
+/// An animation that would take minutes stops when another one is requested, or when its client
+/// disconnects.
 #[test]
-fn a_newer_film_ends_the_older() {
+fn a_new_animation_stops_the_previous_one() {
     let ui = Ui::new(SMALL);
     let slow = SMALL.replace("\"2s\"", "\"20000s\"");
     let slow = json!({ "toml": slow }).to_string();
-    let first = ui.request("POST /film", &slow);
+    let first = ui.request("POST /animation", &slow);
     first.peek(&mut [0]).expect("it has begun");
-    let second = ui.request("POST /film", &slow);
-    let (status, _, film) = answer(first);
-    assert!(status == 200 && film.len() < 50_000_000, "{}", film.len());
-    assert!(film.ends_with(b"{\"error\":\"a newer film has taken its place\"}\n"));
+    let second = ui.request("POST /animation", &slow);
+    let (status, _, animation) = read_response(first);
+    assert!(
+        status == 200 && animation.len() < 50_000_000,
+        "{}",
+        animation.len()
+    );
+    assert!(animation.ends_with(b"{\"error\":\"a newer film has taken its place\"}\n"));
     second.peek(&mut [0]).expect("it has begun");
     second.shutdown(Shutdown::Both).expect("open");
-    let (_, _, last) = ui.film(&json!({ "toml": SMALL }));
+    let (_, _, last) = ui.animation(&json!({ "toml": SMALL }));
     assert!(last["sides"].is_array(), "{last}");
 }

@@ -14,7 +14,7 @@ const DIGESTS: &str = "(async () => {
     const sample = asked => samples.find(({ name }) => name === asked).toml;
     const mine = `[policy.mine]\nlowest = 'ln(active + 2) * latency_ms ^ 0.7 / exp(age_ms / 90)'`;
     for (const toml of [TOML + mine, sample('trace-functions'), sample('hiccup')]) {
-        const film = await ask('/film', JSON.stringify({ toml }));
+        const film = await ask('/animation', JSON.stringify({ toml }));
         const digest = await crypto.subtle.digest('SHA-256', await film.arrayBuffer());
         digests.push(`${film.status} ${new Uint8Array(digest).toHex()}`);
     }

@@ -86,7 +86,7 @@ async function simulate(key, { toml, sides = now.sides, edits = [], accident, fl
   running?.abort();
   stopRun();
   running = new AbortController();
-  const response = await ask('/film', JSON.stringify({ toml: toml ?? now.toml, sides, edits }), running.signal);
+  const response = await ask('/animation', JSON.stringify({ toml: toml ?? now.toml, sides, edits }), running.signal);
   if (response.status === 422) return refuse(await response.json(), toml, key);
   const next = await player.show(response.body);
   // The line that joins an accident is no step to undo.

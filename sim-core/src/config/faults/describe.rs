@@ -53,7 +53,11 @@ impl Fault {
     /// Describes the fault, for example `at 20 s: 4 of 40 servers crash for 10 s (web 0 to 3)`.
     /// `index` is its position in the scenario.
     pub fn describe(&self, scenario: &Scenario, index: usize) -> String {
-        format!("at {}: {}", show(self.at_ns), self.describe_effect(scenario, index))
+        format!(
+            "at {}: {}",
+            show(self.at_ns),
+            self.describe_effect(scenario, index)
+        )
     }
 
     /// Describes the fault as [`Self::describe`] does, but without its start time.

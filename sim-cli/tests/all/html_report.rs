@@ -1,4 +1,4 @@
-//! `--html`: what the page says, and that it stands by itself.
+//! Tests the reports of `--html`: their content, and that they are self-contained.
 
 use std::fs;
 use std::io::Read as _;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::room::{Room, SMALL};
 
-/// The parts of a text between two others.
+/// Returns every part of `text` that lies between `start` and the next `end`.
 fn between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {
     let parts = text.split(start).skip(1);
     parts
@@ -18,9 +18,9 @@ fn between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {
         .collect()
 }
 
-/// The page of a run, and the same page made from the files of the run.
+/// Also checks that `lbsim compare` makes the same report from the saved results.
 #[test]
-fn a_report_says_what_the_terminal_says() {
+fn a_report_matches_the_terminal_output() {
     let hostile = "# </pre></script><script>alert(1)</script><img src=x onerror=alert(1)>\n";
     let zones = SMALL.replace("count = 10", "count = { a = 5, b = 5 }");
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
@@ -33,7 +33,7 @@ fn a_report_says_what_the_terminal_says() {
     room.prints("compare out --html again.html");
     let [page, again] = ["new/run.html", "again.html"].map(|name| room.read(name));
 
-    // The sentence, without marks, and a number with its interval.
+    // The report has the headline of the terminal, and the p99 with its confidence interval.
     let plain = |html: &str| {
         let texts = html
             .split('<')
@@ -67,9 +67,9 @@ fn a_report_says_what_the_terminal_says() {
         "{columns:?}"
     );
 
-    // Nothing is loaded, and no text of a file is code.
-    for outside in ["<img", "src=\"", "href=\"", " style=\"", "<script>alert"] {
-        assert!(!page.contains(outside), "{outside}");
+    // The report loads nothing, and the text of the scenario cannot inject code.
+    for forbidden in ["<img", "src=\"", "href=\"", " style=\"", "<script>alert"] {
+        assert!(!page.contains(forbidden), "{forbidden}");
     }
     let policy = between(&page, "Content-Security-Policy\" content=\"", "\"")[0];
     assert!(
@@ -77,18 +77,18 @@ fn a_report_says_what_the_terminal_says() {
         "{policy}"
     );
 
-    let (body, film) = {
+    let (body, animation) = {
         let main = between(&page, "<main>", "</main>")[0];
         let (before, rest) = main.split_once("<section hidden>").expect("a film");
-        let (film, after) = rest.split_once("</section>\n").expect("its end");
-        (before.to_owned() + after, film)
+        let (animation, after) = rest.split_once("</section>\n").expect("its end");
+        (before.to_owned() + after, animation)
     };
     assert_eq!(body, between(&again, "<main>", "</main>")[0]);
-    let film = STANDARD
-        .decode(between(film, "text/plain\">", "<")[0])
+    let animation = STANDARD
+        .decode(between(animation, "text/plain\">", "<")[0])
         .expect("base64");
     let mut bytes = Vec::new();
-    GzDecoder::new(&film[..])
+    GzDecoder::new(&animation[..])
         .read_to_end(&mut bytes)
         .expect("gzip");
     let header = bytes.split(|byte| *byte == b'\n').next().expect("a line");
@@ -105,7 +105,7 @@ fn a_report_says_what_the_terminal_says() {
 }
 
 #[test]
-fn a_sweep_has_the_numbers_of_each_metric() {
+fn a_sweep_report_has_chart_data_for_each_metric() {
     let room = Room::new(
         "name = \"small-sweep\"\nbase = \"base.toml\"\nreplications = 3\n\
          metrics = [\"latency_ms_mean\", \"utilisation\", \"herd_index\"]\n[axes]\n\
@@ -136,7 +136,7 @@ fn a_sweep_has_the_numbers_of_each_metric() {
 }
 
 #[test]
-fn a_page_that_cannot_be_written_is_told_at_once() {
+fn an_unwritable_report_path_is_rejected_before_simulating() {
     let room = Room::small(SMALL);
     for (html, reason) in [
         (".", "it is a folder"),
@@ -151,7 +151,7 @@ fn a_page_that_cannot_be_written_is_told_at_once() {
             room.refuses(&format!("{command} --html {html}"), reason);
         }
     }
-    // Nor does the log of requests replace the scenario.
+    // The request log must not overwrite the scenario either.
     room.refuses("run small.toml --log small.toml", "holds something else");
     assert_eq!(room.read("small.toml"), SMALL);
     assert_eq!(fs::read_dir(room.path("")).expect("a folder").count(), 1);

@@ -1,10 +1,12 @@
-//! What people have reported of their fleets, and what lbsim must say of it.
+//! Reproduces incidents that users have reported from production, and checks lbsim's diagnosis.
 
 use crate::room::{ROOT, Room, has};
 
-/// Long delays take fewer steps.
+/// A long network delay lets the simulation take larger steps, which makes the tests faster.
 const QUICK: &str = "--set network.node_server.constant.mean=50ms";
 
+/// Writes `a.toml`, a scenario with one policy, one group of servers and `rate` requests per
+/// second.
 fn fleet(policy: &str, servers: &str, rate: u32) -> Room {
     let text = format!(
         "name = 'a'\nduration = '10m'\nreplications = 1\npolicy.{policy}\nworkload.arrivals.poisson.rate = '{rate}/s'\n\
@@ -13,36 +15,38 @@ fn fleet(policy: &str, servers: &str, rate: u32) -> Room {
     Room::with(&[("a.toml", &text)])
 }
 
-/// The first line of a drill, and all of it.
-fn drilled(room: &Room) -> (String, String) {
+/// Runs a drill on `a.toml`. Returns the first line of its output, or the error, and the full
+/// output.
+fn run_drill(room: &Room) -> (String, String) {
     let (_, text, errors) = room.lbsim(&format!("drill a.toml {QUICK}"));
     (text.lines().next().unwrap_or(&errors).to_owned(), text)
 }
 
-/// Goal: from `kubectl get` and Prometheus to the real risk, and no word is ignored.
+/// Imports the output of `kubectl get` and Prometheus. The import must mention every relevant
+/// setting, and the drill must find the real risk.
 #[test]
-fn somebody_on_kubernetes_learns_that_the_autoscaler_is_too_slow() {
+fn a_kubernetes_import_reveals_a_slow_autoscaler() {
     let manifests =
         std::fs::read_to_string(format!("{ROOT}/sim-cli/tests/fleet.yaml")).expect("a file");
-    let answer =
+    let sample =
         |name, value| format!(r#"{{"metric": {{"lbsim": "{name}"}}, "value": [0, "{value}"]}}"#);
-    let answers = [
-        answer("rate", 50.0),
-        answer("busy", 0.55),
-        answer("s_mean", 0.7),
+    let samples = [
+        sample("rate", 50.0),
+        sample("busy", 0.55),
+        sample("s_mean", 0.7),
     ]
     .join(",");
     let room = Room::with(&[
         ("fleet.yaml", &manifests),
-        ("answers.json", &format!("[{answers}]")),
+        ("answers.json", &format!("[{samples}]")),
     ]);
-    let (_, scenario, said) = room.lbsim("import fleet.yaml answers.json");
+    let (_, scenario, messages) = room.lbsim("import fleet.yaml answers.json");
     let words = "preStop terminationGracePeriodSeconds livenessProbe.timeoutSeconds readinessProbe.periodSeconds \
                  initialDelaySeconds scaleUp.pods scaleUp.every stabilizationWindowSeconds scaleDown maxReplicas minReplicas \
                  proxy-read-timeout limit-rpm";
-    has(&said, &words.split(' ').collect::<Vec<_>>());
+    has(&messages, &words.split(' ').collect::<Vec<_>>());
     has(
-        &said,
+        &messages,
         &[
             "NGINX: Deployment web has 8 servers",
             "target = \"60%\"",
@@ -50,7 +54,7 @@ fn somebody_on_kubernetes_learns_that_the_autoscaler_is_too_slow() {
         ],
     );
     room.write("a.toml", &scenario);
-    let (_, text) = drilled(&room);
+    let (_, text) = run_drill(&room);
     has(
         &text,
         &[
@@ -62,11 +66,11 @@ fn somebody_on_kubernetes_learns_that_the_autoscaler_is_too_slow() {
     assert!(!text.contains("nginx.conf"), "{text}");
 }
 
-/// A real NGINX takes both servers out for the errors of their database.
+/// A real NGINX marks both servers as down when their shared database causes errors.
 #[test]
 fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
     let retried = "nginx.workload.retries.on = ['refused', 'lost', 'failed', 'timed_out']";
-    let (_, text) = drilled(&fleet(
+    let (_, text) = run_drill(&fleet(
         retried,
         "count = 2, capacity = 16, service.exponential.mean = '50ms'",
         50,
@@ -76,7 +80,7 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
 }
 
 #[test]
-fn servers_that_would_be_enough_crash_in_waves() {
+fn a_fleet_with_enough_capacity_can_crash_in_waves() {
     let servers = "count = 6, capacity = 8, service.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
     let room = fleet("kubernetes = {}", servers, 100);
     has(
@@ -87,24 +91,27 @@ fn servers_that_would_be_enough_crash_in_waves() {
     has(&text, &["answers 100 %"]);
 }
 
-/// Two connections leave most servers idle.
+/// With only two connections, most servers stay idle.
 #[test]
-fn a_fleet_that_does_badly_has_no_good_mark_while_nothing_happens() {
+fn an_unhealthy_fleet_fails_the_baseline_test() {
     let policy = "kubernetes.workload.connections.per_node = 2";
-    let (answer, text) = drilled(&fleet(
+    let (headline, text) = run_drill(&fleet(
         policy,
         "count = 4, capacity = 2, service.constant.mean = '100ms'",
         50,
     ));
-    let calm = text
+    let baseline = text
         .lines()
         .find(|line| line.trim_start().starts_with("nothing happens"));
-    let mark = calm.and_then(|line| line.chars().find(|c| "✓✗~".contains(*c)));
-    assert!(answer.contains("does badly") && mark == Some('✗'), "{text}");
+    let mark = baseline.and_then(|line| line.chars().find(|c| "✓✗~".contains(*c)));
+    assert!(
+        headline.contains("does badly") && mark == Some('✗'),
+        "{text}"
+    );
 }
 
 #[test]
-fn connections_and_kinds_of_requests_are_named() {
+fn diagnoses_name_connection_limits_and_request_kinds() {
     let room = fleet(
         "haproxy = {}",
         "count = 6, capacity = 8, service.exponential.mean = '200ms'",
@@ -140,9 +147,10 @@ fn connections_and_kinds_of_requests_are_named() {
     );
 }
 
-/// Reported of vLLM with eight engines: 117 and 108 requests wait at two of them, while others have free places.
+/// Reported for vLLM with eight engines: 117 and 108 requests waited at two of them, while others
+/// had free capacity.
 #[test]
-fn answers_that_end_together_make_requests_pile_up_at_one_engine() {
+fn responses_that_end_together_make_requests_pile_up_at_one_engine() {
     let text = "name = 'a'\nduration = '300s'\nwarmup = '60s'\ndrain = '0s'\nreplications = 1\npolicy = 'vllm_data_parallel'
         workload = { arrivals.closed_loop = { clients = 512, think.constant.mean = '10ms' }, tokens = { prompt = 2000, output = 6000 } }
         [[servers]]\ncount = 8\ncapacity = 64\nbacklog = 'unbounded'\nmemory.size = 400_000
