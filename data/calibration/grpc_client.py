@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""gRPC's client as a proxy: it passes requests on to gRPC servers, each of which lives and dies with an emulated server.
+"""Makes gRPC's client usable as an HTTP proxy, so that its load balancing can be measured.
 
-The argument is a file with a line each: where to listen, the service config, and the emulated servers.
+Requests are forwarded to gRPC servers, each of which starts and stops with one emulated server.
+The argument is a file whose lines are the listen address, the service config, and the address of
+each emulated server.
 """
 
 import asyncio
@@ -10,24 +12,25 @@ from pathlib import Path
 
 import grpc
 
-END = b"\r\n\r\n"
+HEADER_END = b"\r\n\r\n"
 
 
-async def stand_for(emulated, address):
+async def mirror_server(emulated, address):
+    """Runs a gRPC server at `address` whenever the emulated server is up."""
     async def serve(head, context):
         try:
             reader, writer = await asyncio.open_connection(*emulated.split(":"))
             writer.write(head)
-            answer = await reader.readuntil(END)
+            response = await reader.readuntil(HEADER_END)
         except (OSError, EOFError):
             await context.abort(grpc.StatusCode.UNAVAILABLE)
         writer.close()
-        return answer
+        return response
 
     handler = grpc.method_handlers_generic_handler("Fleet", {"Serve": grpc.unary_unary_rpc_method_handler(serve)})
     while True:
         try:
-            reader, _kept = await asyncio.open_connection(*emulated.split(":"))
+            reader, _writer = await asyncio.open_connection(*emulated.split(":"))
         except OSError:
             await asyncio.sleep(0.02)
             continue
@@ -38,10 +41,10 @@ async def stand_for(emulated, address):
         await server.stop(0)
 
 
-async def main(own, config, *emulated):
-    host, port = own.split(":")
+async def main(listen_address, config, *emulated):
+    host, port = listen_address.split(":")
     addresses = [f"127.78.0.{number + 1}:{port}" for number in range(len(emulated))]
-    servers = asyncio.gather(*map(stand_for, emulated, addresses))
+    servers = asyncio.gather(*map(mirror_server, emulated, addresses))
     await asyncio.sleep(0.5)
     channel = grpc.aio.insecure_channel("ipv4:" + ",".join(addresses), options=[("grpc.service_config", config)])
     call = channel.unary_unary("/Fleet/Serve")
@@ -49,7 +52,7 @@ async def main(own, config, *emulated):
     async def forward(reader, writer):
         try:
             while True:
-                writer.write(await call(await reader.readuntil(END)))
+                writer.write(await call(await reader.readuntil(HEADER_END)))
         except (OSError, EOFError, grpc.aio.AioRpcError):
             writer.close()
 

@@ -1,4 +1,4 @@
-"""`lbsim mcp` as the official client of the Model Context Protocol uses it. `cargo xtask wheel-test` runs this with the wheel."""
+"""Tests `lbsim mcp` with the official MCP client. Run by `cargo xtask wheel-test`."""
 
 import os
 import subprocess
@@ -16,8 +16,8 @@ LOAD = {"rate": "100/s", "slots": "45%"}
 LONG = {"files": ["web-shop"], "set": {"servers.0.count": 4000, "workload.arrivals.poisson.rate": "400000/s"}}
 
 
-def drills():
-    """How many processes the server has started."""
+def running_drills():
+    """Returns the number of child processes of the MCP server."""
     parents = dict(line.split() for line in subprocess.check_output(["ps", "-A", "-o", "pid=,ppid="], text=True).splitlines())
     return sum(parents.get(parent) == str(os.getpid()) for parent in parents.values())
 
@@ -26,19 +26,19 @@ async def main(folder):
     server = StdioServerParameters(command=str(lbsim.PROGRAM), args=["mcp"], cwd=folder, env={"TMPDIR": folder})
     old = Path(folder, "haproxy.cfg")
     old.write_text(OLD)
-    unread = []
+    protocol_errors = []
 
-    async def hear(message):
-        # Such as a line that is not of the protocol.
+    async def on_message(message):
+        # Exceptions report output that is not valid MCP, such as a stray line.
         if isinstance(message, Exception):
-            unread.append(message)
+            protocol_errors.append(message)
 
-    # Most assistants still begin with a handshake.
+    # Most MCP clients still start with the legacy handshake.
     async with Client(server, mode="legacy") as client:
         assert "drill_against" in client.instructions
         assert [tool.name for tool in (await client.list_tools()).tools] == ["drill", "drill_against", "import", "keys"]
 
-    async with Client(server, message_handler=hear) as client:
+    async with Client(server, message_handler=on_message) as client:
 
         async def call(tool, is_error=False, **arguments):
             result = await client.call_tool(tool, arguments)
@@ -67,24 +67,24 @@ async def main(folder):
             text = await call(tool, True, **arguments)
             assert text.startswith("error: ") and expected in text, text
 
-        # A long call tells that it goes on, holds up no other, and ends when it is cancelled.
+        # A long call reports progress, does not block other calls, and stops when canceled.
         with anyio.fail_after(30):
             async with anyio.create_task_group() as calls:
-                goes_on = anyio.Event()
+                has_progress = anyio.Event()
 
                 async def progress(*_):
-                    goes_on.set()
+                    has_progress.set()
 
                 calls.start_soon(client.call_tool, "drill", LONG, None, progress)
-                await goes_on.wait()
+                await has_progress.wait()
                 await call("keys", word="timeout")
-                assert drills() == 1
+                assert running_drills() == 1
                 calls.cancel_scope.cancel()
         with anyio.fail_after(3):
-            while drills() or os.listdir(folder) != [old.name]:
+            while running_drills() or os.listdir(folder) != [old.name]:
                 await anyio.sleep(0.02)
         await call("keys", word="timeout")
-    assert not unread, unread
+    assert not protocol_errors, protocol_errors
 
 
 with tempfile.TemporaryDirectory() as folder:

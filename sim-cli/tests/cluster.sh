@@ -1,9 +1,12 @@
 #!/bin/bash
-# Goal: the scripts in docs/cluster.md give the tables of one machine, byte for byte, even if machines fail in the middle.
-# Method: a real Slurm, or GNU parallel and an SSH server. A machine is a namespace of processes: it ends at once, as if
-# it lost its power. The test starts no shard itself, and reaches no network.
+# Checks that the scripts in docs/cluster.md produce byte-identical tables to a run on one machine,
+# even if machines fail partway.
 #
-# `cargo xtask slurm parallel` runs it; it takes root's rights and minutes.
+# The test uses a real Slurm, or GNU Parallel and an SSH server. Each machine is a PID namespace,
+# which can be killed instantly, as in a power failure. The test starts no shard itself and uses no
+# external network.
+#
+# Run it with `cargo xtask slurm parallel`. It needs root and takes several minutes.
 set -eu
 if [ $$ != 1 ]; then
     [ "$(id -u)" = 0 ] || { echo "only root can start these machines"; exit 77; }
@@ -22,14 +25,14 @@ longer='replications = 8\nset.duration = "300s"'
 sed "s/^replications.*/$longer/" "$root/sim-cli/tests/sweep.toml" > my-sweep.toml
 lbsim sweep my-sweep.toml --out whole --quiet
 
-# The script in a section of the document.
+# Prints the script from a section of docs/cluster.md.
 script() {
     awk -v name="$1" '/^## / { here = $2 == name } /^```/ { code = !code; next } here && code' "$root/docs/cluster.md"
 }
 machine() { exec unshare --pid --fork --kill-child --mount-proc "$@"; }
 wait_for() { until eval "$1"; do sleep 0.3; done; }
 finished() { cat out/my-sweep/journal/* 2> /dev/null | sort; }
-# Waits until so many runs are finished, and does something bad.
+# Waits until the given number of runs have finished, then injects a failure.
 after() {
     wait_for "[ \"\$(finished | wc -l)\" -ge $1 ]"
     echo "after $1 of 48 runs: ${*:2}"
@@ -43,8 +46,8 @@ run_slurm() {
     chmod 600 munge.key
     munged --force --socket="$PWD/munge" --key-file="$PWD/munge.key" --log-file="$PWD/munged.log" \
         --pid-file="$PWD/munged.pid" --seed-file="$PWD/munge.seed"
-    # Times are short, so that the controller notices in seconds that a node has failed, not in five minutes. `cred_expire`
-    # is how long a task that is queued again has to wait, by default two minutes.
+    # Short timeouts let the controller detect a failed node in seconds instead of five minutes.
+    # `cred_expire` is how long a requeued task must wait (two minutes by default).
     cat > slurm.conf <<END
 ClusterName=lbsim
 SlurmctldHost=localhost(127.0.0.1)
@@ -69,12 +72,12 @@ END
     machine slurmd -D -N n1 2> n1.log &
     n1=$!
     wait_for "[ \"\$(sinfo --noheader --format=%D%t 2> /dev/null)\" = 2idle ]"
-    # All tasks have to stop in less than a minute, and go on.
+    # With a time limit of under a minute, tasks have to stop and resume.
     script Slurm | sed 's/--time=60/--time=1/' > sweep.sbatch
     sbatch sweep.sbatch
     after 10 kill -KILL $n1
     wait_for '[ -z "$(squeue --noheader)" ]'
-    # Some had no time left, and were queued again.
+    # Some tasks ran out of time and were requeued.
     grep --quiet '^stopped:' slurm-*.out
 }
 
@@ -96,14 +99,14 @@ run_parallel() {
     sh sweep.sh &
     sweep=$!
     after 10 wait_for 'pkill -KILL --newest -x lbsim'
-    # Without the address nobody hears that the machine has gone.
+    # Removing the address first keeps the peer from learning that the machine is gone.
     after 15 ip address del 10.0.0.2/32 dev lo
     kill -KILL $second
     wait $sweep
 }
 
 "run_$1"
-# Each run was made without the tester's help, and none of those before a loss is gone.
+# The scripts must have completed every run by themselves, and kept those from before a failure.
 [ "$(finished | cut -d, -f1 | uniq | wc -l)" = 48 ]
 [ -z "$(sort -u kept | comm -23 - <(finished))" ]
 lbsim sweep my-sweep.toml --out out/my-sweep --quiet

@@ -1,7 +1,8 @@
-//! Policies select servers as published: in the same order, or with the same shares.
+//! Checks that policies select servers in the order, or with the probabilities, that their real
+//! implementations document.
 //!
-//! Method: one node whose view is made by hand. Shares of random choices are within five standard
-//! deviations, under fixed seeds.
+//! Each test drives one node whose view is set by hand. Seeds are fixed, and observed fractions
+//! must be within five standard deviations of the expected value.
 
 use sim_core::base::ids::{NodeId, ServerId};
 use sim_core::base::rng::{Purpose, Stream, stream};
@@ -13,7 +14,7 @@ use sim_core::policy::SelectionIndex;
 use sim_core::policy::view::barred::Reasons;
 use sim_core::policy::view::{Candidates, Freshness, View};
 
-/// One node before any traffic.
+/// A single node, driven directly by the test.
 struct Node {
     setup: Setup,
     view: View,
@@ -23,7 +24,7 @@ struct Node {
 }
 
 impl Node {
-    /// A node in front of a server of each weight, with a policy as `name` or as a table.
+    /// Creates a node with one server per weight. `policy` is a TOML value: a name or a table.
     fn new(policy: &str, weights: &[f64]) -> Self {
         let server = |weight| {
             format!("{{ capacity = 4, weight = {weight:?}, service.constant.mean = '1ms' }}")
@@ -70,10 +71,10 @@ impl Node {
         self.policy.on_send(ServerId(server), state, self.at_ns);
     }
 
-    fn response(&mut self, server: u32, took_ns: Nanos, status: Status) {
+    fn response(&mut self, server: u32, latency_ns: Nanos, status: Status) {
         let state = &mut self.view.states[ServerId(server)];
         state.own -= 1;
-        let (at_ns, sent_ns) = (self.at_ns, self.at_ns - took_ns);
+        let (at_ns, sent_ns) = (self.at_ns, self.at_ns - latency_ns);
         let response = AttemptResult {
             at_ns,
             sent_ns,
@@ -83,29 +84,30 @@ impl Node {
     }
 
     fn set_in_flight(&mut self, in_flight: &[u32]) {
-        for (server, &own) in (0..).map(ServerId).zip(in_flight) {
-            self.view.states[server].own = own;
+        for (server, &count) in (0..).map(ServerId).zip(in_flight) {
+            self.view.states[server].own = count;
             self.policy.on_report(server, &self.view.states[server]);
         }
     }
 
-    /// The share of `server` in many choices.
+    /// Makes `choices` selections and returns the fraction that went to `server`.
     fn share(&mut self, server: u32, choices: u32) -> f64 {
-        let of_server = (0..choices).filter(|_| self.choose() == server).count();
-        of_server as f64 / f64::from(choices)
+        let selected = (0..choices).filter(|_| self.choose() == server).count();
+        selected as f64 / f64::from(choices)
     }
 }
 
-/// A share of `choices` draws is `expected` to within five standard deviations.
-fn assert_share(share: f64, expected: f64, choices: u32, what: &str) {
+/// Asserts that a fraction observed in `choices` draws is within five standard deviations of
+/// `expected`.
+fn assert_share(share: f64, expected: f64, choices: u32, label: &str) {
     let deviation = (expected * (1.0 - expected) / f64::from(choices)).sqrt();
     assert!(
         (share - expected).abs() <= 5.0 * deviation,
-        "{what}: {share}, expected {expected}"
+        "{label}: {share}, expected {expected}"
     );
 }
 
-/// NGINX's commit message of 2012: weights 5, 1, 1 give a a b a c a a, and again.
+/// According to NGINX's 2012 commit message, weights 5, 1, 1 give the cycle a a b a c a a.
 #[test]
 fn smooth_weights_5_1_1_are_a_a_b_a_c_a_a() {
     let mut node = Node::new("\"smooth_weighted_round_robin\"", &[5.0, 1.0, 1.0]);
@@ -113,11 +115,13 @@ fn smooth_weights_5_1_1_are_a_a_b_a_c_a_a() {
     assert_eq!(node.choices(14), [cycle, cycle].concat());
 }
 
-/// The probability that a server of half the weight is in a weighted pair of distinct servers, over
-/// that of a full one: 1.0, .609, .559, .531, .516 of 2, 3, 4, 6, 10 servers (Finagle prints two places).
-/// Method: the one idle server among busy ones is chosen exactly if it is in the pair.
+/// Draws weighted pairs of distinct servers. Relative to a full-weight server, a half-weight server
+/// is in the pair with probability 1.0, 0.609, 0.559, 0.531 and 0.516 for 2, 3, 4, 6 and 10
+/// servers. Finagle publishes these to two decimal places.
+///
+/// The test makes one server idle, so that it is selected exactly when it is in the pair.
 #[test]
-fn weighted_pairs_hold_half_a_server_as_published() {
+fn weighted_pairs_include_a_half_weight_server_as_published() {
     let choices = 100_000;
     for (servers, ratio) in [(2, 1.0), (3, 0.609), (4, 0.559), (6, 0.531), (10, 0.516)] {
         let mut weights = vec![1.0; servers];
@@ -130,7 +134,7 @@ fn weighted_pairs_hold_half_a_server_as_published() {
             node.share(idle as u32, choices)
         };
         let (half, full) = (share(0), share(1));
-        // What a share of 2 / n and a ratio to three places may be off.
+        // The tolerance covers the sampling error of fractions near 2 / n and the rounded ratio.
         assert!(
             (half / full - ratio).abs() < 0.02,
             "{servers}: {half} / {full}, not {ratio}"
@@ -138,9 +142,10 @@ fn weighted_pairs_hold_half_a_server_as_published() {
     }
 }
 
-/// Turns are spread evenly: shares are exact but for the ends.
+/// Weighted round robin interleaves servers evenly, so fractions are exact apart from a partial
+/// cycle.
 #[test]
-fn turns_have_the_shares_of_weights_and_load() {
+fn weighted_round_robin_follows_weights_and_load() {
     let (weights, shares) = ([1.0, 2.0, 5.0], [0.125, 0.25, 0.625]);
     for (policy, weights, in_flight, shares) in [
         ("'edf_weighted_round_robin'", weights, [0; 3], shares),
@@ -170,10 +175,10 @@ fn turns_have_the_shares_of_weights_and_load() {
         let mut node = Node::new(policy, &weights);
         node.set_in_flight(&in_flight);
         for (server, share) in (0..).zip(shares) {
-            let found = node.share(server, 8_000);
+            let actual = node.share(server, 8_000);
             assert!(
-                (found - share).abs() < 0.002,
-                "{policy}: {found} of {server}, not {share}"
+                (actual - share).abs() < 0.002,
+                "{policy}: {actual} of {server}, not {share}"
             );
         }
         let picks = node.choices(800);
@@ -186,11 +191,11 @@ fn turns_have_the_shares_of_weights_and_load() {
 }
 
 #[test]
-fn drawn_servers_have_the_published_shares() {
+fn random_draws_have_the_published_probabilities() {
     let third = 1.0 / 3.0;
     for (policy, weights, in_flight, shares) in [
-        // Envoy's documentation: with replacement, a quarter of the picks goes to the busier of two. gRPC's are the
-        // same; distinct draws (Finagle) never do so.
+        // Envoy's documentation: sampling with replacement sends a quarter of the requests to the
+        // busier of two servers. gRPC does the same. Distinct draws, as in Finagle, send none.
         (
             "'least_request'",
             &[1.0; 2][..],
@@ -203,38 +208,39 @@ fn drawn_servers_have_the_published_shares() {
             &[7, 0],
             &[0.0, 1.0],
         ),
-        // All pairs of different servers are as likely.
+        // All pairs of distinct servers are equally likely.
         (
             "{ two_choices = { signal = 'own', ties = 'first' } }",
             &[1.0; 4],
             &[0, 0, 1, 2],
             &[2.5 / 6.0, 2.5 / 6.0, 1.0 / 6.0, 0.0],
         ),
-        // Ties of the full scan.
+        // A full scan breaks ties uniformly.
         (
             "{ least_request.selection = 'full_scan' }",
             &[1.0; 4],
             &[2, 1, 1, 1],
             &[0.0, third, third, third],
         ),
-        // Traefik: the next server stands for one that is drawn twice, so neighbours are compared more often.
+        // Traefik replaces a duplicate draw with the next server, so it compares neighbors more
+        // often.
         (
             "{ two_choices = { replacement = 'next', signal = 'own', ties = 'first' } }",
             &[1.0; 4],
             &[0, 0, 1, 2],
             &[0.4375, 0.375, 0.1875, 0.0],
         ),
-        // NGINX compares `in flight 2 * weight 1 > in flight 1 * weight 2`: 5/3 and 2/1. With P = 3/4^21, all draws are
-        // server 0, and turns decide.
+        // NGINX compares `in flight 2 * weight 1 > in flight 1 * weight 2`, here 5/3 with 2/1. With
+        // probability (3/4)^21, every draw is server 0 and round robin decides.
         (
             "'nginx_random_two'",
             &[3.0, 1.0],
             &[5, 2],
             &[0.9994, 0.0006],
         ),
-        // A tie goes to the second that is drawn; server 0 is the first with P = 3/4.
+        // A tie goes to the second server drawn. Server 0 is drawn first with probability 3/4.
         ("'nginx_random_two'", &[3.0, 1.0], &[3, 1], &[0.25, 0.75]),
-        // 20 draws miss the light server, which alone is fit, and turns find it.
+        // 20 draws miss the low-weight server, the only eligible one, so round robin finds it.
         (
             "{ nginx_random_two.capacity_gate = true }",
             &[1e6, 1.0],
@@ -243,7 +249,7 @@ fn drawn_servers_have_the_published_shares() {
         ),
         // HAProxy's key: 0 if idle, otherwise (in flight + 1) / weight: 3/3 and 3/1.
         ("'haproxy_leastconn'", &[3.0, 1.0], &[2, 2], &[1.0, 0.0]),
-        // 5/3 and 2/1; without the next one 4/3 and 1/1.
+        // 5/3 and 2/1. Without the + 1, they would be 4/3 and 1/1.
         ("'haproxy_leastconn'", &[3.0, 1.0], &[4, 1], &[1.0, 0.0]),
         // 7/3 and 2/1.
         ("'haproxy_leastconn'", &[3.0, 1.0], &[6, 1], &[0.0, 1.0]),
@@ -253,23 +259,23 @@ fn drawn_servers_have_the_published_shares() {
         let mut node = Node::new(policy, weights);
         node.set_in_flight(in_flight);
         for (server, &share) in (0..).zip(shares) {
-            let what = format!("{policy} {in_flight:?}: server {server}");
-            assert_share(node.share(server, 40_000), share, 40_000, &what);
+            let label = format!("{policy} {in_flight:?}: server {server}");
+            assert_share(node.share(server, 40_000), share, 40_000, &label);
         }
     }
 }
 
-/// As logged by HAProxy 2.6.
+/// The expected order was logged by HAProxy 2.6.
 #[test]
-fn round_robin_of_haproxy_has_its_order() {
+fn haproxy_round_robin_matches_the_logged_order() {
     let mut node = Node::new("\"haproxy_roundrobin\"", &[[2.0; 5], [1.0; 5]].concat());
     let round = [0, 1, 2, 3, 4, 5, 6, 0, 1, 2, 3, 4, 7, 8, 9];
     assert_eq!(node.choices(45), [round, round, round].concat());
 }
 
-/// Of equal servers, HAProxy up to 3.1 takes the one that has been so for longest.
+/// HAProxy up to 3.1 breaks ties in favor of the server whose load has been unchanged the longest.
 #[test]
-fn least_connections_of_old_haproxy_take_turns() {
+fn old_haproxy_least_connections_rotates_among_ties() {
     let mut node = Node::new("{ least_connections.ties = 'oldest' }", &[1.0; 4]);
     let mut sent = Vec::new();
     for ended in [None, Some(0), None, None, Some(1), None, None] {
@@ -282,7 +288,7 @@ fn least_connections_of_old_haproxy_take_turns() {
     assert_eq!(sent, [0, 1, 2, 3, 0, 1, 2]);
 }
 
-/// gRPC: one server until its connection breaks; a selection without it changes nothing.
+/// gRPC's `pick_first` keeps a server until its connection breaks, and does not switch back later.
 #[test]
 fn pick_first_keeps_its_server() {
     let mut node = Node::new("\"pick_first\"", &[1.0; 10]);
@@ -295,20 +301,21 @@ fn pick_first_keeps_its_server() {
     assert_eq!(node.choices(50), [second; 50]);
 }
 
-/// HAProxy: draws from its ring, on which server 0 of two has 43.1 %; the fewest in flight for the weight wins, then, from
-/// 3.4, the lower request rate. If the winner is full, no server is chosen, though others have room.
+/// HAProxy draws from a hash ring, of which server 0 of two owns 43.1%. The lowest in-flight count
+/// per weight wins, and since 3.4 the lower request rate breaks ties. If the winner is full, no
+/// server is selected, even if others have capacity.
 #[test]
 fn random_draws_of_haproxy_break_ties_and_stop_at_a_full_winner() {
-    let of_ring = 0.4312;
+    let ring_fraction = 0.4312;
     let mut node = Node::new("\"ring_random\"", &[1.0; 2]);
     node.set_in_flight(&[2, 0]);
     assert_share(
         node.share(0, 40_000),
-        of_ring * of_ring,
+        ring_fraction * ring_fraction,
         40_000,
         "the busier",
     );
-    // Equal in flight, but server 0 was sent more in this second: the same.
+    // In-flight counts are equal, but server 0 has the higher request rate in this second.
     node.set_in_flight(&[0, 0]);
     for server in [0, 0, 0, 1] {
         node.send(server);
@@ -316,30 +323,35 @@ fn random_draws_of_haproxy_break_ties_and_stop_at_a_full_winner() {
     }
     assert_share(
         node.share(0, 40_000),
-        of_ring * of_ring,
+        ring_fraction * ring_fraction,
         40_000,
         "the one with the higher rate",
     );
     // Two seconds later the rates are 0: the later draw wins.
     node.at_ns = 2 * SECOND;
-    assert_share(node.share(0, 40_000), of_ring, 40_000, "equal again");
+    assert_share(node.share(0, 40_000), ring_fraction, 40_000, "equal again");
     let gated = "{ haproxy_random = { draws = 1, capacity_gate = true } }";
     let mut node = Node::new(gated, &[1.0; 2]);
     node.set_in_flight(&[4, 0]);
     let rejected = (0..40_000).filter(|_| node.try_choose().is_none()).count();
-    assert_share(rejected as f64 / 40_000.0, of_ring, 40_000, "the queue");
+    assert_share(
+        rejected as f64 / 40_000.0,
+        ring_fraction,
+        40_000,
+        "the queue",
+    );
 }
 
-/// NGINX's `least_time`: times within a step of 20 ms are equal, above it counts, and above 5 s does not.
+/// NGINX's `least_time` rounds response times up to steps of 20 ms and caps them at 5 s.
 #[test]
-fn least_time_of_nginx_goes_by_coarse_times_and_load() {
+fn nginx_least_time_uses_rounded_times_and_load() {
     let choices_after = |first_ns: Nanos, second_ns: Nanos| {
         let mut node = Node::new("\"nginx_least_time\"", &[1.0; 2]);
         node.at_ns = 20 * SECOND;
-        for (server, took_ns) in [(0, first_ns), (1, second_ns)] {
+        for (server, latency_ns) in [(0, first_ns), (1, second_ns)] {
             node.choose();
             node.send(server);
-            node.response(server, took_ns, Status::Ok);
+            node.response(server, latency_ns, Status::Ok);
         }
         node
     };
@@ -352,8 +364,8 @@ fn least_time_of_nginx_goes_by_coarse_times_and_load() {
     assert_eq!(node.choices(50), [1; 50]);
     let mut node = choices_after(6 * SECOND, 9 * SECOND);
     assert!((node.share(0, 1_000) - 0.5).abs() < 0.01, "both are 5 s");
-    // The time of a server is halved for every 11 s in which it was not checked: 400 ms are 50 ms after
-    // 33 s, if the other one, at 70 ms, was checked meanwhile.
+    // A server's time halves for every 11 s in which it is not checked. After 33 s, 400 ms has
+    // become 50 ms, which beats the 70 ms of the server that was checked meanwhile.
     let mut node = choices_after(70 * MILLISECOND, 400 * MILLISECOND);
     for _ in 0..3 {
         node.at_ns += 10_500 * MILLISECOND;

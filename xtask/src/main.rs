@@ -11,10 +11,10 @@ use std::process::{Command, ExitCode};
 
 use serde::Deserialize;
 
-/// The exit code with which a test script says that it cannot run here. Source: GNU Automake.
+/// The exit code that a test script returns when it cannot run here, as in GNU Automake.
 const EXIT_SKIPPED: i32 = 77;
 
-/// An entry of `steps.toml`, which describes the fields.
+/// An entry of `steps.toml`. The fields are documented there.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Step {
@@ -32,7 +32,7 @@ enum Failure {
 }
 
 impl Failure {
-    /// Whether the whole run fails. CI must not pass without having run every step.
+    /// Returns true if this fails the whole run. CI must not pass unless it has run every step.
     const fn is_fatal(&self, is_ci: bool) -> bool {
         is_ci || matches!(self, Self::Failed(_))
     }
@@ -54,10 +54,10 @@ fn load_steps() -> Vec<Step> {
         .step
 }
 
-/// Returns the steps that the arguments name, or `None` if there is an unknown name or no name.
+/// Returns the steps that the arguments name, or `None` if a name is unknown or none is given.
 ///
-/// A group stands for all of its steps, unless one of them is named too: `calibrate haproxy` runs
-/// one step.
+/// A group name selects all of its steps, unless one of them is also named: `calibrate haproxy`
+/// runs one step.
 fn select<'s>(steps: &'s [Step], arguments: &[String]) -> Option<Vec<&'s Step>> {
     let qualifies_a_step = |group: &String| {
         let is_named = |step: &Step| step.name != *group && arguments.contains(&step.name);
@@ -85,8 +85,8 @@ fn main() -> ExitCode {
     if let [command, directory] = &arguments[..]
         && command == "notebook"
     {
-        let is_made = run("python3 notebooks/execute.py", Some(directory)).is_ok();
-        return if is_made {
+        let succeeded = run("python3 notebooks/execute.py", Some(directory)).is_ok();
+        return if succeeded {
             ExitCode::SUCCESS
         } else {
             ExitCode::FAILURE
@@ -131,6 +131,7 @@ fn main() -> ExitCode {
     ))
 }
 
+/// Runs a step's commands in order. The step is skipped if a tool that it needs is missing.
 fn execute(
     Step {
         name,
@@ -169,7 +170,7 @@ fn run(line: &str, last_argument: Option<&str>) -> Result<(), Failure> {
         .args(words)
         .args(last_argument)
         .current_dir(workspace_root());
-    // A check compares snapshots and never rewrites them.
+    // Snapshot tests must compare snapshots, never rewrite them.
     command
         .envs(variables)
         .env("INSTA_UPDATE", "no")

@@ -50,7 +50,7 @@ impl Source {
         }
     }
 
-    /// The shell command that installs `packages`, which are separated by spaces.
+    /// Returns the shell command that installs the space-separated `packages`.
     fn install_command(self, packages: &str) -> String {
         match self {
             Self::RustupComponent => format!("rustup component add {packages}"),
@@ -81,7 +81,7 @@ fn source_and_package(tool: &str) -> Option<(Source, &'static str)> {
     Some((source, package))
 }
 
-/// The `PATH` for steps: the user's, then the directories of daemons, then the installed tools.
+/// Returns the `PATH` for steps: the user's, then the `sbin` directories, then the installed tools.
 pub fn search_path() -> OsString {
     let inherited = env::var_os("PATH").unwrap_or_default();
     let daemons = ["/usr/sbin", "/sbin"].map(PathBuf::from);
@@ -91,7 +91,7 @@ pub fn search_path() -> OsString {
     env::join_paths(directories).unwrap_or(inherited)
 }
 
-/// Whether a step can use a tool: a program, or a component or target of the Rust toolchain.
+/// Returns true if a program, or a component or target of the Rust toolchain, is available.
 pub fn is_installed(tool: &str) -> bool {
     let output = |program: &str, arguments: &[&str]| {
         let output = Command::new(program).args(arguments).output().ok();

@@ -1,17 +1,20 @@
-"""lbsim in notebooks and scripts. Each function calls the program; an interrupt ends it.
+"""Python interface to lbsim, for notebooks and scripts.
+
+Each function runs the `lbsim` binary. An interrupt stops it.
 
     import lbsim
 
-    accidents = lbsim.drill("haproxy.cfg", rate=1200, busy=0.45)
-    accidents.film()
+    tests = lbsim.drill("haproxy.cfg", rate=1200, busy=0.45)
+    tests.film()
 
     fleet = lbsim.fleet("haproxy.cfg", rate=1200, busy=0.45)
     fleet["servers"][0]["count"] = 30
     fleet["policy"]["mine"] = {"lowest": "(active + 1) * latency_ms"}
     lbsim.run(fleet)
 
-A scenario is a file, one of `lbsim list samples`, or a dictionary with the keys of such a file (`lbsim list keys`).
-Tables are those of polars, or else of pandas. They have seven columns, unless `columns` is "all" or a list of names.
+A scenario is a file path, a name from `lbsim list samples`, or a dictionary with the keys of a
+scenario file (see `lbsim list keys`). Results are polars data frames, or pandas data frames if
+polars is not installed. They have up to seven columns, unless `columns` is "all" or a list of names.
 """
 
 import csv
@@ -32,96 +35,102 @@ if sys.version_info >= (3, 11):
 else:
     import tomli as tomllib
 
-#: The path of the program, for its other commands.
+#: Path of the `lbsim` binary, for commands that this module does not wrap.
 PROGRAM = next(file.locate().resolve() for file in files("lbsim") if file.name in ("lbsim", "lbsim.exe"))
 
-_COLUMNS_MAX = 7
-# The first ones that a table has values of are shown.
-_OF_RUNS = "policy verdict success_rate first_token_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilisation".split()
+_MAX_COLUMNS = 7
+# Default columns of a run, most important first. Columns without values are skipped.
+_RUN_COLUMNS = "policy verdict success_rate first_token_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilisation".split()
 
 
-def drill(*files, settings={}, policy=None, against=None, columns=None, **known):
-    """Breaks a fleet in all usual ways. Prints what hurts most and which line helps, and returns a row an accident, the worst first.
+def drill(*files, settings={}, policy=None, against=None, columns=None, **arguments):
+    """Runs the failure tests and prints a summary. Returns one row per test, worst first.
 
-    files       a scenario; or access logs and a configuration, with `rate`, `busy` and what else `fleet` takes
-    against     the scenario or configuration before a change: rows are what has become better or worse
+    files       a scenario, or access logs and a proxy configuration together with `rate`, `busy`
+                and the other arguments of `fleet`
+    against     the scenario or configuration before a change; the rows are then the tests that
+                improved or regressed
 
-    Other arguments are those of `run`. Columns:
+    The other arguments are those of `run`. Columns:
 
-    objective       `holds`, `breaks`, or `briefly` broken
-    failed_share    share of the requests that fail, 0 to 1
-    latency_ms_p99  99th percentile of the latency [ms]
-    trouble_s       how long the objective is broken [s]
+    objective       whether the SLO is met (`holds`), violated (`breaks`) or violated `briefly`
+    failed_share    error rate, from 0 to 1
+    latency_ms_p99  99th percentile latency in milliseconds
+    trouble_s       time in violation of the SLO, in seconds
 
-    They end with `_a` for the change that helps most. With `against` they end with `_old` and `_new`, and `fails` says that the
-    objective breaks only after the change.
-    `table.film()` shows the worst accident, and `table.film(1)` the next one that hurts.
+    Columns with the suffix `_a` show the result with the top recommendation. With `against`, the
+    suffixes are `_old` and `_new`, and `fails` is true if only the new version violates the SLO.
+    `table.film()` animates the worst test, and `table.film(1)` the next failing one.
     """
     if len(files) > 1 and isinstance(files[-1], dict):
         *files, settings = files
-    options = _options(known) + _changes(settings, policy)
-    _library()
+    options = _options(arguments) + _override_options(settings, policy)
+    _data_frame_library()
     with tempfile.TemporaryDirectory() as folder:
         page, old = Path(folder, "page.html"), Path(folder, "against.toml")
         if isinstance(against, dict):
-            old.write_text(_text(against), encoding="utf-8")
+            old.write_text(_to_toml_document(against), encoding="utf-8")
             against = old
         options += ["--html", page] if against is None else ["--against", against]
-        found = json.loads(_call("drill", files, "--json", *options))
+        result = json.loads(_call("drill", files, "--json", *options))
         report = against is None and page.read_text(encoding="utf-8")
-    print(found["text"].replace(str(old), "the old scenario").replace("standard input", "the scenario").rstrip())
-    guesses = [f"{guess['text']} is a guess: {guess['ask']}\n" for guess in found.get("assumed", []) if guess["ask"]]
-    guesses += [f"{guess['text']}: only that is drilled\n" for guess in found.get("assumed", []) if guess["key"] == "policy"]
-    print(*guesses, found.get("notes", "").lstrip(), sep="", end="", file=sys.stderr)
+    print(result["text"].replace(str(old), "the old scenario").replace("standard input", "the scenario").rstrip())
+    guesses = [f"{guess['text']} is a guess: {guess['ask']}\n" for guess in result.get("assumed", []) if guess["ask"]]
+    guesses += [f"{guess['text']}: only that is drilled\n" for guess in result.get("assumed", []) if guess["key"] == "policy"]
+    print(*guesses, result.get("notes", "").lstrip(), sep="", end="", file=sys.stderr)
     if report:
         sides = lambda row: zip(["", "_a", "_b", "_c"], [row["today"], *row["with"]])
-        rows = [{"accident": row["name"], **_figures(sides(row))} for row in found["accidents"]]
-        usual = list(rows[0])
+        rows = [{"accident": row["name"], **_metric_columns(sides(row))} for row in result["accidents"]]
+        default_columns = list(rows[0])
     else:
         sides = lambda row: [("_old", row["old"]), ("_new", row["new"])]
-        rows = [{"accident": row["name"], "fails": row["fails"], **_figures(sides(row))} for row in found["differences"]]
-        usual = ["accident", "fails", "objective_new", *sorted(_names(rows)[2:], key=lambda name: name[:-4])]
+        rows = [{"accident": row["name"], "fails": row["fails"], **_metric_columns(sides(row))} for row in result["differences"]]
+        default_columns = ["accident", "fails", "objective_new", *sorted(_column_names(rows)[2:], key=lambda name: name[:-4])]
     text = io.StringIO()
-    writer = csv.DictWriter(text, _names(rows) or usual)
+    writer = csv.DictWriter(text, _column_names(rows) or default_columns)
     writer.writeheader()
     writer.writerows(rows)
-    return _table(text.getvalue(), dict.fromkeys(usual), columns, report and (lambda number=0: Film(report, number)))
+    return _table(text.getvalue(), dict.fromkeys(default_columns), columns, report and (lambda number=0: Film(report, number)))
 
 
-def fleet(*files, **known):
-    """A scenario as a dictionary, to change and to give to `drill` or `run`.
+def fleet(*files, **arguments):
+    """Returns a scenario as a dictionary, which you can edit and pass to `drill` or `run`.
 
-    files       access logs and a configuration, as `lbsim import` takes them. The requests of logs go to a file in the present folder
-    rate        requests a second, where there is no log
-    busy        how busy servers are, 0 to 1; or `slots`: the requests that each works on at once
+    files       access logs and a proxy configuration, as for `lbsim import`; requests from logs are
+                written to a file in the current directory
+    rate        requests per second, if there is no log
+    busy        server utilization from 0 to 1; alternatively `slots`, each server's concurrency
 
-    Without files it is made of the answers to `lbsim new`: `fleet(servers=40, slots=12, service="60ms", rate=4200)`. All other
-    options of these two commands are arguments too, such as `backend` and `policy`.
+    Without files, the arguments are those of `lbsim new`:
+    `fleet(servers=40, slots=12, service="60ms", rate=4200)`. Every other option of these two
+    commands, such as `backend` or `policy`, is accepted as a keyword argument.
     """
     if files:
-        return Scenario(tomllib.loads(_call("import", files, *_options(known))))
+        return Scenario(tomllib.loads(_call("import", files, *_options(arguments))))
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "fleet.toml")
-        _call("new", [file], *_options(known))
+        _call("new", [file], *_options(arguments))
         return Scenario(tomllib.loads(file.read_text(encoding="utf-8")))
 
 
 def run(scenario="quickstart", settings={}, out=None, *, policy=None, columns=None):
-    """Simulates a scenario with all its policies: a row a policy. `table.film()` shows the best beside the worst.
+    """Simulates a scenario with each of its policies, and returns one row per policy.
 
-    settings    values that replace those of the scenario, by their dotted keys: `{"duration": "30s", "servers.0.count": 20}`
-    out         a folder that keeps all tables as CSV files, also what happened when (`timeseries.csv`) and at which server
-                (`servers.csv`). The same call goes on where it was stopped, and simulates nothing twice
-    policy      a name, a list of names, or a dictionary of names and their keys. What the scenario or a configuration says of a
-                policy, such as its timeouts, is for that one alone: a name keeps it, a dictionary replaces it
-    columns     "all", or a list of names: `lbsim list metrics` explains them
+    settings    overrides by dotted key: `{"duration": "30s", "servers.0.count": 20}`
+    out         a directory in which to keep all results as CSV files, including `timeseries.csv`
+                and `servers.csv`; repeating the call resumes, and reuses finished runs
+    policy      a name, a list of names, or a dictionary from names to settings; a name keeps the
+                scenario's settings for that policy (such as timeouts), a dictionary replaces them
+    columns     "all", or a list of names from `lbsim list metrics`
 
-    Figures are means over replications; `latency_ms_p99_ci_low` and `latency_ms_p99_ci_high` are the ends of the 95 % confidence
-    interval. `verdict` is `stable`, or what is wrong: `failing`, `refusing`, `backlogged`, `overloaded`.
+    Metrics are means over replications. Columns such as `latency_ms_p99_ci_low` and
+    `latency_ms_p99_ci_high` give the 95% confidence interval. `verdict` is `stable`, `failing`,
+    `refusing`, `backlogged` or `overloaded`. `table.film()` animates the best and the worst policy
+    side by side.
     """
-    changes = _changes(settings, policy)
-    # The dictionary may change before the film is made.
-    scenario = tomllib.loads(_text(scenario)) if isinstance(scenario, dict) else scenario
+    changes = _override_options(settings, policy)
+    # Copy the dictionary, because the caller may modify it before calling `film`.
+    scenario = tomllib.loads(_to_toml_document(scenario)) if isinstance(scenario, dict) else scenario
 
     def film():
         with tempfile.TemporaryDirectory() as folder:
@@ -130,32 +139,34 @@ def run(scenario="quickstart", settings={}, out=None, *, policy=None, columns=No
             return Film(page.read_text(encoding="utf-8"))
 
     points, _ = _simulate("run", scenario, changes, out)
-    return _table(points, _OF_RUNS, columns, film)
+    return _table(points, _RUN_COLUMNS, columns, film)
 
 
 def sweep(sweep, settings={}, out=None, *, policy=None, columns=None):
-    """Simulates many variants of a scenario: a row a policy and setting, with the keys that vary and the metrics that the sweep
-    names. Arguments are those of `run`."""
-    points, axes = _simulate("sweep", sweep, _changes(settings, policy), out)
+    """Simulates many variants of a scenario, and returns one row per point of the sweep.
+
+    The columns are the keys that vary and the sweep's metrics. Arguments are those of `run`.
+    """
+    points, axes = _simulate("sweep", sweep, _override_options(settings, policy), out)
     names = next(csv.reader(io.StringIO(points)))
     metrics = [name for name in names if f"{name}_ci_low" in names]
-    usual = dict.fromkeys([*axes, *(name for name in _OF_RUNS if name in names), *metrics])
-    return _table(points, usual, columns, None)
+    default_columns = dict.fromkeys([*axes, *(name for name in _RUN_COLUMNS if name in names), *metrics])
+    return _table(points, default_columns, columns, None)
 
 
 class Scenario(dict):
-    """A dictionary that shows as a table of its keys."""
+    """A scenario dictionary that prints as one dotted key per line."""
 
     def __repr__(self):
         guessed = {guess["key"]: guess["value"] for guess in self.get("guessed", [])}
-        rows = list(_flat({key: value for key, value in self.items() if key != "guessed"}, lists=True))
+        rows = list(_flatten({key: value for key, value in self.items() if key != "guessed"}, lists=True))
         width = max((len(key) for key, _ in rows), default=0)
-        mark = lambda key, value: "  # a guess" if guessed.get(key) == _plain(value) else ""
-        return "\n".join(f"{key:{width}} = {_toml(value)}{mark(key, value)}" for key, value in rows)
+        mark = lambda key, value: "  # a guess" if guessed.get(key) == _to_python(value) else ""
+        return "\n".join(f"{key:{width}} = {_to_toml_value(value)}{mark(key, value)}" for key, value in rows)
 
 
 class Film:
-    """A film of a report, which plays in a notebook. `report` is the whole page, to save and to send."""
+    """An animation that plays in a notebook. `report` holds the complete HTML report."""
 
     def __init__(self, report, number=0):
         self.report = report
@@ -163,7 +174,7 @@ class Film:
         films = [part for part in re.findall("<section.*?</section>", body, re.DOTALL) if '<script type="text/plain">' in part]
         if number >= max(len(films), 1):
             raise IndexError(f"film({number}): the report has only {len(films)}")
-        # Without a film, the report says why.
+        # If there is no animation, show the report, which explains why.
         self._page = f"{start}<main>{films[number] if films else body}</main>{end}"
 
     def __repr__(self):
@@ -176,112 +187,112 @@ class Film:
 
 
 def _simulate(command, file, changes, out):
-    """The text of points.csv, and the keys that vary."""
-    # Before the simulation, which may take long.
-    _library()
-    with tempfile.TemporaryDirectory() as unnamed:
-        folder = Path(out or unnamed)
+    """Runs `lbsim run` or `lbsim sweep`. Returns the text of points.csv and the axis keys."""
+    # Fail on a missing data frame library now, not after a long simulation.
+    _data_frame_library()
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(out or temporary)
         _call(command, [file], "--out", folder, *changes)
         manifest = json.loads((folder / "manifest.json").read_bytes())
         return (folder / "points.csv").read_text(encoding="utf-8"), manifest.get("axes", [])
 
 
 def _call(command, files, *options):
-    """The output of a command. Its notes and its progress are shown, and its error is raised."""
+    """Runs a command and returns its stdout. Forwards progress to stderr and raises errors."""
     errors = []
     with tempfile.TemporaryDirectory() as folder:
-        given, output = Path(folder, "given"), Path(folder, "output")
-        # On standard input, so that files that it names are found from the present folder.
-        given.write_text("".join(_text(file) for file in files if isinstance(file, dict)), encoding="utf-8")
-        arguments = [PROGRAM, command, *options, "--", *("-" if isinstance(file, dict) else file for file in files)]
-        # A program that is killed leaves its temporary files.
+        input_file, output = Path(folder, "given"), Path(folder, "output")
+        # A dictionary is passed on stdin, so that its paths resolve from the current directory.
+        input_file.write_text("".join(_to_toml_document(file) for file in files if isinstance(file, dict)), encoding="utf-8")
+        command_line = [PROGRAM, command, *options, "--", *("-" if isinstance(file, dict) else file for file in files)]
+        # Redirect temporary files here, because a killed process does not remove them.
         environment = {**os.environ, "TMPDIR": folder, "TMP": folder, "NO_COLOR": "1"}
-        with given.open() as stdin, output.open("w") as stdout, subprocess.Popen(
-            arguments, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE, encoding="utf-8", env=environment
-        ) as program:
+        with input_file.open() as stdin, output.open("w") as stdout, subprocess.Popen(
+            command_line, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE, encoding="utf-8", env=environment
+        ) as process:
             try:
-                for line in program.stderr:
+                for line in process.stderr:
                     if errors or line.startswith("error"):
                         errors.append(line)
                     else:
                         print(line, end="", file=sys.stderr, flush=True)
             except BaseException:
-                # An interrupt may be for Python alone.
-                program.kill()
+                # The interrupt may have reached only Python, not the child process.
+                process.kill()
                 raise
-        # 1 without an error: results are not what the scenario expects.
-        if errors or program.returncode not in (0, 1):
+        # Exit code 1 without an error message only means that the scenario's assertions failed.
+        if errors or process.returncode not in (0, 1):
             message = "".join(errors).removeprefix("error: ").rstrip()
-            raise RuntimeError(message or f"lbsim ended with {program.returncode}")
+            raise RuntimeError(message or f"lbsim ended with {process.returncode}")
         return output.read_text(encoding="utf-8")
 
 
-def _options(known):
-    """Arguments as options of the program."""
-    known = {name: _plain(value) for name, value in known.items() if value is not None}
-    if "busy" in known:
-        busy = known.pop("busy")
-        if "slots" in known:
+def _options(arguments):
+    """Converts keyword arguments to command-line options."""
+    arguments = {name: _to_python(value) for name, value in arguments.items() if value is not None}
+    if "busy" in arguments:
+        busy = arguments.pop("busy")
+        if "slots" in arguments:
             raise ValueError("give busy or slots, not both")
         if isinstance(busy, str) or not 0 < busy <= 1:
             raise ValueError(f"busy={busy!r}: write a share such as 0.45, or else slots")
-        known["slots"] = f"{100 * busy:g}%"
-    if isinstance(known.get("rate"), (int, float)):
-        known["rate"] = f"{known['rate']}/s"
+        arguments["slots"] = f"{100 * busy:g}%"
+    if isinstance(arguments.get("rate"), (int, float)):
+        arguments["rate"] = f"{arguments['rate']}/s"
     option = lambda name, value: f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}")
-    each = lambda value: value if isinstance(value, list) else [value]
-    return [option(name, one) for name, value in known.items() for one in each(value) if one is not False]
+    as_list = lambda value: value if isinstance(value, list) else [value]
+    return [option(name, item) for name, value in arguments.items() for item in as_list(value) if item is not False]
 
 
-def _changes(settings, policy):
+def _override_options(settings, policy):
     settings = settings if policy is None else {"policy": policy, **settings}
-    return [f"--set={key}={_toml(value)}" for key, value in settings.items()]
+    return [f"--set={key}={_to_toml_value(value)}" for key, value in settings.items()]
 
 
-def _figures(sides):
-    """The figures of an accident, with the ending of each side. The program sorts them by name."""
+def _metric_columns(sides):
+    """Returns the metrics of each (suffix, metrics) pair as columns, with `objective` first."""
     order = lambda name: name != "objective"
-    return {name + end: side[name] for end, side in sides for name in sorted(side or {}, key=order)}
+    return {name + suffix: side[name] for suffix, side in sides for name in sorted(side or {}, key=order)}
 
 
-def _names(rows):
+def _column_names(rows):
     return list(dict.fromkeys(name for row in rows for name in row))
 
 
-def _library():
+def _data_frame_library():
     for name in ["polars", "pandas"]:
         if importlib.util.find_spec(name):
             return importlib.import_module(name)
     raise ImportError("lbsim gives tables of polars or pandas: install one of them")
 
 
-def _table(text, usual, columns, film):
-    """A table of CSV. `usual`: the columns to show, the most important first."""
-    library, rows = _library(), list(csv.DictReader(io.StringIO(text)))
+def _table(text, default_columns, columns, film):
+    """Parses CSV into a data frame. `default_columns` is ordered by importance."""
+    library, rows = _data_frame_library(), list(csv.DictReader(io.StringIO(text)))
     if columns is None:
-        columns = [name for name in usual if not rows or any(row.get(name) for row in rows)][:_COLUMNS_MAX]
+        columns = [name for name in default_columns if not rows or any(row.get(name) for row in rows)][:_MAX_COLUMNS]
     is_polars = library.__name__ == "polars"
     table = library.read_csv(io.StringIO(text), **({"infer_schema_length": None} if is_polars else {}))
     if not (isinstance(columns, str) and columns == "all"):
         table = table[[columns] if isinstance(columns, str) else list(columns)]
     if is_polars:
-        table = _shown_whole(library)(table)
+        table = _untruncated_class(library)(table)
     if film:
         table.film = film
     return table
 
 
-def _shown_whole(polars):
-    """Polars shows ten rows of a table, and thirty letters of a name."""
-    whole = {"tbl_rows": 40, "fmt_str_lengths": 60, "tbl_width_chars": 160, "float_precision": 4}
+def _untruncated_class(polars):
+    """Returns a DataFrame subclass that prints more than polars' 10 rows and 30 characters."""
+    limits = {"tbl_rows": 40, "fmt_str_lengths": 60, "tbl_width_chars": 160, "float_precision": 4}
 
     class DataFrame(polars.DataFrame):
         def __str__(self):
-            with polars.Config(**whole):
+            with polars.Config(**limits):
                 return super().__str__()
 
         def _repr_html_(self, **options):
-            with polars.Config(**whole):
+            with polars.Config(**limits):
                 return super()._repr_html_(**options)
 
         def __reduce__(self):
@@ -290,36 +301,36 @@ def _shown_whole(polars):
     return DataFrame
 
 
-def _plain(value):
-    """Numbers and arrays of NumPy, columns of tables, and paths as values of Python."""
+def _to_python(value):
+    """Converts NumPy values, data frame columns and paths to plain Python values."""
     for name in ["tolist", "to_list", "__fspath__"]:
         if hasattr(value, name):
             return getattr(value, name)()
     return value
 
 
-def _flat(table, above="", lists=False):
-    """Dotted keys and their values; with `lists` also of the tables in lists."""
+def _flatten(table, prefix="", lists=False):
+    """Yields dotted keys and their values. With `lists`, also descends into lists of tables."""
     for key, value in table.items():
-        key = above + (key if re.fullmatch("[A-Za-z0-9_-]+" if above else "[A-Za-z0-9_.-]+", key) else _toml(key))
+        key = prefix + (key if re.fullmatch("[A-Za-z0-9_-]+" if prefix else "[A-Za-z0-9_.-]+", key) else _to_toml_value(key))
         if lists and isinstance(value, list) and all(isinstance(item, dict) for item in value):
             value = {str(number): item for number, item in enumerate(value)}
         if isinstance(value, dict) and value:
-            yield from _flat(value, f"{key}.", lists)
+            yield from _flatten(value, f"{key}.", lists)
         else:
             yield key, value
 
 
-def _text(scenario):
-    """A file of settings. Errors show their line, so each key has one."""
-    return "".join(f"{key} = {_toml(value)}\n" for key, value in _flat(scenario))
+def _to_toml_document(scenario):
+    """Formats a scenario as TOML with one key per line, so that errors point at one key."""
+    return "".join(f"{key} = {_to_toml_value(value)}\n" for key, value in _flatten(scenario))
 
 
-def _toml(value):
-    """A value as in a file of settings."""
-    value = _plain(value)
+def _to_toml_value(value):
+    """Formats a value as TOML."""
+    value = _to_python(value)
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_toml(key)} = {_toml(item)}" for key, item in value.items()) + "}"
+        return "{" + ", ".join(f"{_to_toml_value(key)} = {_to_toml_value(item)}" for key, item in value.items()) + "}"
     if isinstance(value, (list, tuple, range)):
-        return "[" + ", ".join(map(_toml, value)) + "]"
+        return "[" + ", ".join(map(_to_toml_value, value)) + "]"
     return json.dumps(value, ensure_ascii=False)

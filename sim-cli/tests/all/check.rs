@@ -1,4 +1,4 @@
-//! `lbsim check` and `lbsim list`, and the scenarios in `data/scenarios`.
+//! Tests of `lbsim check`, `lbsim list` and the scenarios in `data/scenarios`.
 
 use std::process::Stdio;
 
@@ -32,14 +32,14 @@ fn the_summary_states_the_load() {
     insta::assert_snapshot!("summary", stdout);
 }
 
-/// Scenarios that run for longer than this [ns] are run by campaigns only.
-const SHORT_NS: u64 = 900_000_000;
+/// Scenarios whose estimated run time exceeds this are only validated, except in a campaign.
+const MAX_QUICK_COST_NS: u64 = 900_000_000;
 
 #[test]
 fn every_scenario_is_valid_and_every_expectation_holds() {
     let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
-    let mut wrong = Vec::new();
-    let mut expecting = 0;
+    let mut failures = Vec::new();
+    let mut run_count = 0;
     for file in files(&std::path::Path::new(ROOT).join("data/scenarios")) {
         let text = std::fs::read_to_string(&file).expect("a text");
         let read = |name: &str| {
@@ -47,28 +47,28 @@ fn every_scenario_is_valid_and_every_expectation_holds() {
         };
         let scenario = Scenario::parse(&text, &[], &read).expect("a scenario");
         let runs = scenario.policies.len() as u64 * u64::from(scenario.replications);
-        let is_short = Job::new(&scenario).cost_ns * runs < SHORT_NS;
-        let expects = !scenario.expect.is_empty() && (is_short || is_campaign);
-        expecting += u32::from(expects);
-        let mut lbsim = command(ROOT, if expects { "run --quiet" } else { "check" });
+        let is_short = Job::new(&scenario).cost_ns * runs < MAX_QUICK_COST_NS;
+        let should_run = !scenario.expect.is_empty() && (is_short || is_campaign);
+        run_count += u32::from(should_run);
+        let mut lbsim = command(ROOT, if should_run { "run --quiet" } else { "check" });
         let (code, stdout, stderr) = run(lbsim.arg(&file));
         if code != 0 || !stderr.is_empty() {
-            wrong.push(format!("{}\n{stdout}{stderr}", file.display()));
+            failures.push(format!("{}\n{stdout}{stderr}", file.display()));
         }
     }
     assert!(
-        expecting >= if is_campaign { 15 } else { 5 },
-        "only {expecting} scenarios expect anything"
+        run_count >= if is_campaign { 15 } else { 5 },
+        "only {run_count} scenarios expect anything"
     );
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
-fn programs_get_json_and_may_write_the_scenario() {
-    let room = Room::new(SWEEP);
+fn scenarios_can_come_from_stdin_and_results_be_json() {
+    let sandbox = Room::new(SWEEP);
     let check = |file: &str, arguments: &str| {
-        let file = std::fs::File::open(room.path(file)).expect("there");
-        let (code, stdout, stderr) = run(room.command(arguments).stdin(file));
+        let file = std::fs::File::open(sandbox.path(file)).expect("there");
+        let (code, stdout, stderr) = run(sandbox.command(arguments).stdin(file));
         let object = serde_json::from_str::<serde_json::Value>(&stdout);
         (
             code,
@@ -86,34 +86,34 @@ fn programs_get_json_and_may_write_the_scenario() {
         (0, &"sweep".into(), &6.into())
     );
     assert_eq!(check("base.toml", "run - --json").1["name"], "small");
-    std::fs::write(room.path("latin1.toml"), b"name = \"caf\xE9\"").expect("written");
+    std::fs::write(sandbox.path("latin1.toml"), b"name = \"caf\xE9\"").expect("written");
     for (arguments, text) in [
         ("check nosuch --json", "no such file"),
         ("check - --json", "UTF-8"),
     ] {
-        let (code, found) = check("latin1.toml", arguments);
-        let error = found["errors"][0]["text"].as_str().unwrap_or_default();
-        assert!(code == 2 && error.contains(text), "{arguments}: {found}");
+        let (code, output) = check("latin1.toml", arguments);
+        let error = output["errors"][0]["text"].as_str().unwrap_or_default();
+        assert!(code == 2 && error.contains(text), "{arguments}: {output}");
     }
-    room.write(
+    sandbox.write(
         "base.toml",
-        &room.read("base.toml").replace("count = 8", "cuont = 8"),
+        &sandbox.read("base.toml").replace("count = 8", "cuont = 8"),
     );
     for file in ["base.toml", "sweep.toml"] {
-        let (code, found) = check(file, "check - --json");
-        let error = &found["errors"][0];
+        let (code, output) = check(file, "check - --json");
+        let error = &output["errors"][0];
         assert_eq!(
             (code, &error["line"], &error["column"]),
             (2, &9.into(), &1.into()),
-            "{found}"
+            "{output}"
         );
         assert_eq!(error["fix"], "did you mean `count`?");
     }
 }
 
-/// `lbsim list keys | head -1` is no error either.
+/// Lists can be filtered, and a closed pipe (as in `lbsim list keys | head -1`) is not an error.
 #[test]
-fn lists_can_be_read_in_part() {
+fn lists_can_be_filtered_and_piped() {
     for (topic, word) in [
         ("keys", "heartbeat.interval"),
         ("sweep-keys", "axes"),
@@ -124,10 +124,10 @@ fn lists_can_be_read_in_part() {
     ] {
         let (code, stdout, _) = lbsim(ROOT, &format!("list {topic}"));
         assert!(code == 0 && stdout.contains(word), "{topic}: {stdout}");
-        let (_, some, _) = lbsim(ROOT, &format!("list {topic} {word}"));
+        let (_, filtered, _) = lbsim(ROOT, &format!("list {topic} {word}"));
         assert!(
-            some.contains(word) && 3 * some.len() < stdout.len(),
-            "{topic} {word}: {some}"
+            filtered.contains(word) && 3 * filtered.len() < stdout.len(),
+            "{topic} {word}: {filtered}"
         );
         let mut command = command(ROOT, &format!("list {topic}"));
         command.stdout(Stdio::piped()).stderr(Stdio::piped());

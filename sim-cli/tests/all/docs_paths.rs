@@ -1,4 +1,4 @@
-//! Every repository file that a Markdown file names exists.
+//! Checks that every repository file that a Markdown file names exists.
 //!
 //! A link must resolve relative to its document. A path in text or code may be shortened to its
 //! last components: `engine/tick.rs` names `sim-core/src/engine/tick.rs`.
@@ -50,7 +50,7 @@ const EXTERNAL: &[&str] = &[
 /// The changelog names files that earlier versions had, so only its links are checked.
 const HISTORY: &str = "CHANGELOG.md";
 
-/// All files and directories of the repository, relative to its root, each with a leading slash.
+/// Returns all files and directories of the repository, relative to its root, with a leading slash.
 fn repository_paths() -> Vec<String> {
     let mut paths = Vec::new();
     let mut directories = vec![String::new()];
@@ -73,7 +73,7 @@ fn repository_paths() -> Vec<String> {
     paths
 }
 
-/// The targets of the links and images in a document, without URLs and fragments.
+/// Returns the targets of the links and images in a document, without URLs and fragments.
 fn link_targets(text: &str) -> impl Iterator<Item = &str> {
     let targets = text
         .split("](")
@@ -82,8 +82,8 @@ fn link_targets(text: &str) -> impl Iterator<Item = &str> {
     targets.filter(|target| !target.is_empty() && !target.contains("://"))
 }
 
-/// The words of a document that name a path but match none of `paths`. A word names a path if it
-/// has a known extension, or if it starts with a top-level directory and a slash.
+/// Returns the words of a document that name a path but match none of `paths`. A word names a path
+/// if it has a known extension, or if it starts with a top-level directory and a slash.
 fn missing_paths<'t>(text: &'t str, paths: &[String]) -> Vec<&'t str> {
     let words = text.split(|c: char| c.is_whitespace() || "`\"'()[],;|=#".contains(c));
     let words = words.map(|word| word.trim_matches('*').trim_end_matches(['.', ':', '?']));

@@ -1,4 +1,4 @@
-//! All tests of the crate in one binary: one link instead of many.
+//! The integration tests of `lbsim`. They form one binary, so that only one has to be linked.
 
 mod check;
 mod commands;

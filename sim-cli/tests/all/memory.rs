@@ -1,4 +1,4 @@
-//! The estimated memory of runs against what a process really needs, and runs that are refused.
+//! Compares memory estimates with actual use, and checks that oversized runs are rejected.
 
 use bench_harness::memory::Memory;
 use sim_core::config::Scenario;
@@ -6,7 +6,7 @@ use sim_core::report::memory::{self, MemoryEstimate};
 
 use crate::room::{Room, SILENT, has, run};
 
-/// A scenario with these lines in it.
+/// Returns the TOML of a scenario of the given size, with `lines` appended.
 fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {
     let policy = if lines.contains("[policy") {
         ""
@@ -22,16 +22,16 @@ fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {
     )
 }
 
-const CALM: &str = "[workload]\narrivals.poisson = { rate = \"70%\" }\n";
+const NORMAL_LOAD: &str = "[workload]\narrivals.poisson = { rate = \"70%\" }\n";
 
-/// Peak memory of a process that runs the scenario [bytes].
-fn peak_bytes(room: &Room, text: &str) -> Option<f64> {
-    room.write("s.toml", text);
-    // By default, what glibc keeps of freed memory depends on all that was freed before.
-    let mut command = room.command("run s.toml --threads 1 --out out --quiet");
+/// Runs the scenario and returns the peak memory of the process, if the platform reports it.
+fn peak_bytes(sandbox: &Room, text: &str) -> Option<f64> {
+    sandbox.write("s.toml", text);
+    // A fixed threshold keeps glibc from retaining freed memory based on earlier allocations.
+    let mut command = sandbox.command("run s.toml --threads 1 --out out --quiet");
     assert_eq!(run(command.env("MALLOC_MMAP_THRESHOLD_", "131072")), SILENT);
     let manifest: serde_json::Value =
-        serde_json::from_str(&room.read("out/manifest.json")).expect("JSON");
+        serde_json::from_str(&sandbox.read("out/manifest.json")).expect("JSON");
     manifest["peak_memory_bytes"].as_f64()
 }
 
@@ -40,17 +40,17 @@ fn estimate(text: &str) -> MemoryEstimate {
     memory::estimate(&scenario)
 }
 
-/// One case for every part of the estimate. Peak memory is counted from that of a process that does next to nothing.
-/// An estimate may be too high, but not too low.
+/// There is one case per component of the estimate. The peak memory of a minimal run is subtracted.
+/// An estimate may be too high, but not much too low.
 #[test]
-fn runs_take_what_was_estimated() {
-    let room = Room::with(&[]);
-    let small = scenario(1, 2, "100ms", CALM);
-    let Some(idle) = peak_bytes(&room, &small) else {
+fn peak_memory_matches_the_estimate() {
+    let sandbox = Room::with(&[]);
+    let small = scenario(1, 2, "100ms", NORMAL_LOAD);
+    let Some(idle) = peak_bytes(&sandbox, &small) else {
         return;
     };
     let idle_estimate = estimate(&small).bytes as f64;
-    let with = |lines: &str| format!("{CALM}{lines}");
+    let with = |lines: &str| format!("{NORMAL_LOAD}{lines}");
     let overload = "[workload]\narrivals.poisson = { rate = \"140%\" }\n";
     let uneven = scenario(2, 51, "5s", &with("[policy.random]"))
         .replace(
@@ -61,9 +61,9 @@ fn runs_take_what_was_estimated() {
             "count = 51\n",
             "count = { a = 1, b = 50 }\nbacklog = \"unbounded\"\n",
         );
-    let judged = "[health_checks]\n[outlier_ejection]\n[trust]";
+    let health_rules = "[health_checks]\n[outlier_ejection]\n[trust]";
     let cases = [
-        ("servers", scenario(1, 30_000, "100ms", CALM)),
+        ("servers", scenario(1, 30_000, "100ms", NORMAL_LOAD)),
         (
             "a crash",
             scenario(
@@ -77,7 +77,7 @@ fn runs_take_what_was_estimated() {
             "heap",
             scenario(20, 4_000, "150ms", &with("[policy.lowest_latency]")),
         ),
-        ("views", scenario(100, 3_000, "120ms", CALM)),
+        ("views", scenario(100, 3_000, "120ms", NORMAL_LOAD)),
         ("overload", scenario(1, 15_000, "200ms", overload)),
         ("a full zone", format!("zones = \"own\"\n{uneven}")),
         (
@@ -101,21 +101,21 @@ fn runs_take_what_was_estimated() {
             "membership",
             scenario(400, 10, "200ms", &with("[membership]")),
         ),
-        ("health", scenario(50, 1_000, "400ms", &with(judged))),
+        ("health", scenario(50, 1_000, "400ms", &with(health_rules))),
     ];
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (name, text) in &cases {
-        let truth = peak_bytes(&room, text).expect("the system tells") - idle;
-        let ratio = (estimate(text).bytes as f64 - idle_estimate) / truth;
+        let actual = peak_bytes(&sandbox, text).expect("peak memory is reported") - idle;
+        let ratio = (estimate(text).bytes as f64 - idle_estimate) / actual;
         println!(
             "{name}: {:.1} MiB, estimated {ratio:.2} times that",
-            truth / f64::from(1 << 20)
+            actual / f64::from(1 << 20)
         );
         if !(0.9..2.5).contains(&ratio) {
-            wrong.push(format!("{name}: {ratio:.2}"));
+            failures.push(format!("{name}: {ratio:.2}"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[test]
@@ -123,16 +123,16 @@ fn runs_too_large_for_the_machine_are_refused_and_leave_nothing_behind() {
     if Memory::now().is_none() {
         return;
     }
-    let room = Room::with(&[]);
-    room.write("s.toml", &scenario(1, 1_000_000, "1s", CALM));
+    let sandbox = Room::with(&[]);
+    sandbox.write("s.toml", &scenario(1, 1_000_000, "1s", NORMAL_LOAD));
     for command in ["check", "run --out out"] {
         let arguments = format!("{command} s.toml --set replications=1000000");
-        let (code, _, stderr) = room.lbsim(&arguments);
+        let (code, _, stderr) = sandbox.lbsim(&arguments);
         assert_eq!(code, 2, "{stderr}");
         has(
             &stderr,
             &["replications: the results of all runs", "write at most"],
         );
-        assert!(!room.path("out").exists());
+        assert!(!sandbox.path("out").exists());
     }
 }

@@ -1,4 +1,4 @@
-//! The example of a program with a policy of its own, and the guide that starts from it.
+//! Tests of the `my_policy` example, which adds a custom policy, and of the guide based on it.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use crate::room::{ROOT, Room, command_of, has, run};
 
 const EXAMPLE: &str = include_str!("../../examples/my_policy.rs");
 
-/// The example. `cargo test` builds it with the tests.
+/// Returns the path of the example's binary, which `cargo test` builds along with the tests.
 fn program() -> PathBuf {
     let name = format!("examples/my_policy{}", std::env::consts::EXE_SUFFIX);
     Path::new(env!("CARGO_BIN_EXE_lbsim")).with_file_name(name)
@@ -18,7 +18,7 @@ fn output(program: &Path, folder: &Path, arguments: &str) -> (i32, String, Strin
 
 #[test]
 fn every_command_knows_the_policy() {
-    let room = Room::new(
+    let sandbox = Room::new(
         "name = \"own\"\nbase = \"base.toml\"\nreplications = 3\n\
          axes.policy = [\"memory\", { memory = { samples = 3 } }, \"random\"]\n",
     );
@@ -36,23 +36,23 @@ fn every_command_knows_the_policy() {
             "run base.toml --set policy=[\"random\",\"memory\"]",
             &["latency_ms_p99: memory is best"],
         ),
-        // Policies with other parameters have runs of their own.
+        // The same policy with different parameters gets separate runs.
         ("sweep sweep.toml --out out", &["9 runs", "memory-2"]),
         ("compare out", &["\n    memory-2 "]),
     ] {
-        let (code, stdout, stderr) = output(&program(), &room.path(""), arguments);
+        let (code, stdout, stderr) = output(&program(), &sandbox.path(""), arguments);
         assert_eq!((code, stderr.as_str()), (0, ""), "{arguments}");
         has(&stdout, expected);
     }
 }
 
-/// Goal: results of older code are never taken for those of the policy. Method: programs on Linux may have bytes behind
-/// their end.
+/// Results from a different build must never be reused, because the policy's code may have changed.
+/// The test makes a different build by appending a byte to the binary, which Linux tolerates.
 #[cfg(target_os = "linux")]
 #[test]
-fn results_belong_to_the_program_that_made_them() {
-    let room = Room::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
-    let changed = room.path("changed");
+fn results_of_another_build_are_not_reused() {
+    let sandbox = Room::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
+    let changed = sandbox.path("changed");
     std::fs::copy(program(), &changed).expect("copied");
     let mut file = std::fs::OpenOptions::new()
         .append(true)
@@ -62,12 +62,12 @@ fn results_belong_to_the_program_that_made_them() {
     drop(file);
     let mut runs = Vec::new();
     for program in [&*program(), &*program(), &changed] {
-        let (code, _, stderr) = output(program, &room.path(""), "sweep sweep.toml --out out");
+        let (code, _, stderr) = output(program, &sandbox.path(""), "sweep sweep.toml --out out");
         assert_eq!(code, 0, "{stderr}");
-        runs.push(room.journal("out").len());
+        runs.push(sandbox.journal("out").len());
     }
     assert!(runs[0] == runs[1] && runs[2] == 2 * runs[0], "{runs:?}");
-    room.refuses("compare out", "was written by another build");
+    sandbox.refuses("compare out", "was written by another build");
 }
 
 #[test]
@@ -84,12 +84,16 @@ fn the_guide_shows_the_example_and_its_commands_work() {
     assert!(!commands.is_empty());
     for command in commands {
         let shorter = "--set duration=300ms --set warmup=50ms --replications 1";
-        let more = if command.starts_with("run") {
+        let extra_arguments = if command.starts_with("run") {
             shorter
         } else {
             ""
         };
-        let (code, _, stderr) = output(&program(), Path::new(ROOT), &format!("{command} {more}"));
+        let (code, _, stderr) = output(
+            &program(),
+            Path::new(ROOT),
+            &format!("{command} {extra_arguments}"),
+        );
         assert_eq!(code, 0, "{command}: {stderr}");
     }
 }

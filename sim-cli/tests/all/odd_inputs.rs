@@ -1,4 +1,5 @@
-//! Odd inputs and surroundings: no panic, no silence, no memory without end.
+//! Checks that unusual inputs and environments cause no panic, silent failure or unbounded memory
+//! use.
 #![cfg(target_os = "linux")]
 
 use std::fs::File;
@@ -9,7 +10,8 @@ use crate::room::{Room, has, run};
 const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[servers]]\ncount = 4\n\
     capacity = 2\nservice.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
 
-fn full() -> Stdio {
+/// Returns a stream on which every write fails.
+fn full_device() -> Stdio {
     File::options()
         .write(true)
         .open("/dev/full")
@@ -18,45 +20,45 @@ fn full() -> Stdio {
 }
 
 #[test]
-fn messages_that_cannot_be_written_change_nothing() {
-    let room = Room::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nnodes.count = [1, 2]\n");
+fn unwritable_output_streams_are_handled() {
+    let sandbox = Room::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nnodes.count = [1, 2]\n");
     let trace = "arrivals.trace = { file = \"trace.csv\" }\n";
-    room.write("b.toml", &[FLEET, trace].concat());
-    room.write("trace.csv", "t_us\n0\n5\nx\n"); // So all runs fail.
+    sandbox.write("b.toml", &[FLEET, trace].concat());
+    sandbox.write("trace.csv", "t_us\n0\n5\nx\n"); // So all runs fail.
     for (arguments, code) in [
         ("check nowhere.toml", 2),
         ("check b.toml --set nodes.count=0", 2),
         ("run nowhere.toml", 2),
         ("sweep sweep.toml --out out", 1),
     ] {
-        let status = room
+        let status = sandbox
             .command(arguments)
             .stdout(Stdio::null())
-            .stderr(full())
+            .stderr(full_device())
             .status();
         assert_eq!(status.expect("started").code(), Some(code), "{arguments}");
     }
-    assert!(room.path("out/runs.csv").exists() && room.path("out/points.csv").exists());
+    assert!(sandbox.path("out/runs.csv").exists() && sandbox.path("out/points.csv").exists());
     for arguments in ["--help", "--version", "run --help", "list keys"] {
-        let output = room
+        let output = sandbox
             .command(arguments)
-            .stdout(full())
+            .stdout(full_device())
             .output()
             .expect("started");
         let stderr = String::from_utf8_lossy(&output.stderr);
-        let is_told = stderr.contains("cannot write to standard output");
+        let is_reported = stderr.contains("cannot write to standard output");
         assert!(
-            output.status.code() == Some(1) && is_told,
+            output.status.code() == Some(1) && is_reported,
             "{arguments}: {stderr}"
         );
     }
 }
 
-/// What `check` says of a trace, and `run` too.
+/// Both `check` and `run` summarize or reject a trace before simulating it.
 #[test]
-fn traces_are_looked_at_before_a_run() {
-    let room = Room::with(&[]);
-    room.write("t.csv", "t_us\n500000\n1500000\n500000\n");
+fn traces_are_checked_before_a_run() {
+    let sandbox = Room::with(&[]);
+    sandbox.write("t.csv", "t_us\n500000\n1500000\n500000\n");
     for (trace, expected) in [
         (
             "file = \"t.csv\"",
@@ -72,20 +74,20 @@ fn traces_are_looked_at_before_a_run() {
         ),
     ] {
         let text = format!("{FLEET}arrivals.trace = {{ {trace} }}\n");
-        room.write("s.toml", &text);
+        sandbox.write("s.toml", &text);
         for command in ["check s.toml", "run s.toml"] {
             match expected {
-                Ok(load) => has(&room.lbsim(command).1, &[load]),
-                Err(why) => room.refuses(command, why),
+                Ok(load) => has(&sandbox.lbsim(command).1, &[load]),
+                Err(message) => sandbox.refuses(command, message),
             }
         }
     }
 }
 
-/// One server gets nearly all requests, which no estimate knows.
+/// One server receives nearly all requests, which the memory estimate does not predict.
 #[test]
 fn a_run_ends_before_the_memory_is_full() {
-    let room = Room::with(&[]);
+    let sandbox = Room::with(&[]);
     let heavy = "[[servers]]\ncapacity = 1\nweight = 1e6\nbacklog = \"unbounded\"\n\
                  service.constant = { mean = \"1ms\" }\n";
     let text = FLEET
@@ -93,12 +95,12 @@ fn a_run_ends_before_the_memory_is_full() {
         .replace("random", "weighted_random")
         .replace("count = 4", "count = 200");
     let text = format!("{text}arrivals.poisson = {{ rate = \"90%\" }}\n{heavy}");
-    room.write("s.toml", &text);
+    sandbox.write("s.toml", &text);
     let script = "ulimit -v 160000; exec \"$0\" run s.toml --threads 1 --replications 1 --quiet";
     let mut command = Command::new("sh");
     command
         .args(["-c", script, env!("CARGO_BIN_EXE_lbsim")])
-        .current_dir(room.path(""));
+        .current_dir(sandbox.path(""));
     let (code, _, stderr) = run(&mut command);
     assert!(
         code == 2 && stderr.contains("at server 200; write a limit: servers.1.backlog"),
@@ -106,20 +108,20 @@ fn a_run_ends_before_the_memory_is_full() {
     );
 }
 
-/// Runs `lbsim import` with 200 MB.
-fn imported(room: &Room, file: &str) -> (i32, String) {
+/// Runs `lbsim import` with a 200 MB memory limit, and returns its exit code and stderr.
+fn run_import(sandbox: &Room, file: &str) -> (i32, String) {
     let script = "ulimit -d 200000; exec \"$0\" import \"$1\"";
     let mut command = Command::new("sh");
     command
         .args(["-c", script, env!("CARGO_BIN_EXE_lbsim"), file])
-        .current_dir(room.path(""));
-    let (code, _, said) = run(&mut command);
-    (code, said)
+        .current_dir(sandbox.path(""));
+    let (code, _, output) = run(&mut command);
+    (code, output)
 }
 
 #[test]
-fn memory_follows_the_size_of_a_file() {
-    let room = Room::with(&[]);
+fn import_memory_is_proportional_to_file_size() {
+    let sandbox = Room::with(&[]);
     let list = |count: u64, item: &dyn Fn(u64) -> String| {
         (0..count).map(item).collect::<Vec<_>>().join(",")
     };
@@ -137,16 +139,16 @@ fn memory_follows_the_size_of_a_file() {
             r#"{{"resourceSpans":[{{"resource":{{"attributes":[{attributes}]}},"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#
         ) + "\n"
     };
-    // Each span has all attributes of its process.
-    room.write("deep.json", &batch(1_000, 2_000, 0));
+    // Each span inherits all attributes of its process.
+    sandbox.write("deep.json", &batch(1_000, 2_000, 0));
     // More than 16 MiB, and the last line is cut off.
     let long: String = (0..200).map(|number| batch(170, 10, 10 * number)).collect();
-    room.write("long.json", &long[..long.len() - 100]);
-    room.write("cut.json", &long[..80_000]);
-    assert_eq!(imported(&room, "cut.json").0, 2);
+    sandbox.write("long.json", &long[..long.len() - 100]);
+    sandbox.write("cut.json", &long[..80_000]);
+    assert_eq!(run_import(&sandbox, "cut.json").0, 2);
     let keys = list(3_000, &|i| format!("a{i}: 1"));
     let cluster = "load_assignment: {endpoints: [{lb_endpoints: [{}]}]}";
-    room.write(
+    sandbox.write(
         "key.yaml",
         &format!("{cluster}\n? {}\n: {{{keys}}}\n", "k".repeat(100_000)),
     );
@@ -155,16 +157,16 @@ fn memory_follows_the_size_of_a_file() {
         ("long.json", "1990 requests"),
         ("key.yaml", "1 server"),
     ] {
-        let (code, said) = imported(&room, file);
-        assert!(code == 0 && said.contains(expected), "{file}: {said}");
+        let (code, output) = run_import(&sandbox, file);
+        assert!(code == 0 && output.contains(expected), "{file}: {output}");
     }
 }
 
-/// PowerShell writes UTF-16, and old comments and logs are Latin-1.
+/// PowerShell writes UTF-16, and old configurations and logs may be Latin-1.
 #[test]
-fn files_have_other_encodings() {
-    let room = Room::with(&[]);
-    let write = |name: &str, bytes: &[u8]| std::fs::write(room.path(name), bytes).expect(name);
+fn utf16_and_latin1_files_are_read() {
+    let sandbox = Room::with(&[]);
+    let write = |name: &str, bytes: &[u8]| std::fs::write(sandbox.path(name), bytes).expect(name);
     let wide = |text: &str| -> Vec<u8> {
         format!("\u{feff}{text}")
             .encode_utf16()
@@ -177,25 +179,25 @@ fn files_have_other_encodings() {
         b"# f\xfcr zwei\nupstream u { server a; server b; }",
     );
     for file in ["wide.conf", "old.conf"] {
-        has(&imported(&room, file).1, &["has 2 servers"]);
+        has(&run_import(&sandbox, file).1, &["has 2 servers"]);
     }
     let line = |second: u8| {
         let start = format!("10.0.0.1 - - [25/Dec/2026:10:00:{second:02} +0000] \"GET /caf");
         [start.as_bytes(), b"\xe9 HTTP/1.1\" 200 5 \"-\" \"curl\"\n"].concat()
     };
     write("old.log", &(0..20).flat_map(line).collect::<Vec<u8>>());
-    has(&imported(&room, "old.log").1, &["20 requests"]);
+    has(&run_import(&sandbox, "old.log").1, &["20 requests"]);
     write(
         "wide.toml",
         &wide(&format!("{FLEET}arrivals.poisson.rate = '50%'")),
     );
-    has(&room.prints("check wide.toml"), &["4 servers"]);
+    has(&sandbox.prints("check wide.toml"), &["4 servers"]);
 }
 
 #[test]
-fn files_of_others_neither_command_the_terminal_nor_change_what_is_compared() {
+fn untrusted_files_cannot_inject_escape_codes_or_swap_the_policy() {
     let fleet = format!("{FLEET}arrivals.poisson.rate = '50%'\n");
-    let room = Room::with(&[
+    let sandbox = Room::with(&[
         (
             "name.toml",
             &fleet.replace(
@@ -208,11 +210,11 @@ fn files_of_others_neither_command_the_terminal_nor_change_what_is_compared() {
             &format!("{fleet}[[drill.accidents]]\nname = 'a'\nset.policy = 'haproxy'"),
         ),
     ]);
-    let (_, stdout, stderr) = room.lbsim("run name.toml --replications 1");
-    let said = stdout + &stderr;
+    let (_, stdout, stderr) = sandbox.lbsim("run name.toml --replications 1");
+    let output = stdout + &stderr;
     assert!(
-        said.contains("]0;a") && !said.contains(['\u{1b}', '\u{7}']),
-        "{said}"
+        output.contains("]0;a") && !output.contains(['\u{1b}', '\u{7}']),
+        "{output}"
     );
-    room.refuses("drill set.toml", "changes the policy");
+    sandbox.refuses("drill set.toml", "changes the policy");
 }

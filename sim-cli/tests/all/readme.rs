@@ -1,8 +1,8 @@
-//! The README and `docs/`: their commands work and print what they show.
+//! Checks that the commands in the README and `docs/` work and print the output shown there.
 
 use crate::room::{ROOT, lbsim};
 
-/// Documents, the least number of commands in each, and the number of outputs that they show.
+/// Each document, with its minimum number of commands and its exact number of example outputs.
 const DOCUMENTS: [(&str, usize, usize); 12] = [
     ("README.md", 8, 1),
     ("docs/README.md", 0, 0),
@@ -15,7 +15,7 @@ const DOCUMENTS: [(&str, usize, usize); 12] = [
     ("docs/autoscaling.md", 1, 0),
     ("docs/cluster.md", 3, 0),
     ("docs/zones.md", 0, 0),
-    // Its commands are those of another program.
+    // Its commands run the `my_policy` example, not `lbsim`.
     ("docs/custom-policy.md", 0, 0),
 ];
 
@@ -23,31 +23,33 @@ fn text(name: &str) -> String {
     std::fs::read_to_string(format!("{ROOT}/{name}")).unwrap_or_else(|e| panic!("{name}: {e}"))
 }
 
-/// The commands of lbsim in a document, and what the document shows as the output of each: the `text` block behind a
-/// `console` block that begins with the command. Tables have commands too.
+/// Returns the `lbsim` commands in a document's code blocks and tables, each with its example
+/// output, if any. An example output is a `text` block that follows a `console` block starting with
+/// the command.
 fn commands(document: &str) -> Vec<(&str, Option<&str>)> {
-    let in_block = |at: usize| {
-        let line = document[at..].lines().nth(1)?.strip_prefix("$ ")?;
-        let own = line.strip_prefix("lbsim ");
-        let command = own.or(line.strip_prefix("cargo run --release -- "))?;
-        let is_first = document[..at].ends_with("```console");
-        let shown = document[at..].split("```").nth(2).filter(|_| is_first);
+    let in_block = |offset: usize| {
+        let line = document[offset..].lines().nth(1)?.strip_prefix("$ ")?;
+        let installed = line.strip_prefix("lbsim ");
+        let command = installed.or(line.strip_prefix("cargo run --release -- "))?;
+        let is_first = document[..offset].ends_with("```console");
+        let shown = document[offset..].split("```").nth(2).filter(|_| is_first);
         let shown = shown.and_then(|text| text.trim_start().strip_prefix("text\n"));
         Some((command.split(" #").next()?.trim(), shown))
     };
     let blocks = document
         .match_indices("\n$ ")
-        .filter_map(|(at, _)| in_block(at));
+        .filter_map(|(offset, _)| in_block(offset));
     let cells = document
         .lines()
         .filter_map(|line| line.strip_suffix("` |")?.split("| `lbsim ").nth(1));
     blocks.chain(cells.map(|command| (command, None))).collect()
 }
 
-/// Longest simulation that is not shortened: time on one core [s], as `lbsim check` estimates it.
-const WHOLE_MAX_S: f64 = 2.0;
+/// The longest simulation that is run in full, in single-core seconds as estimated by `lbsim
+/// check`.
+const MAX_FULL_RUN_S: f64 = 2.0;
 
-/// Whether a command simulates all that it should in seconds.
+/// Returns true if `command` is a `run` that is fast enough not to be shortened.
 fn is_cheap(command: &str) -> bool {
     let Some(file) = command
         .strip_prefix("run ")
@@ -59,11 +61,11 @@ fn is_cheap(command: &str) -> bool {
     let summary: serde_json::Value = serde_json::from_str(&summary).unwrap_or_default();
     summary["time_s"]
         .as_f64()
-        .is_some_and(|time_s| time_s <= WHOLE_MAX_S)
+        .is_some_and(|time_s| time_s <= MAX_FULL_RUN_S)
 }
 
-/// Method: long runs and sweeps are shortened by further settings, except in campaigns. Of outputs that are shortened, only
-/// the beginnings of their lines are compared.
+/// Long runs and sweeps are shortened with overrides, and then only the start of each output line
+/// is compared. A campaign runs commands that have an example output in full.
 #[test]
 fn commands_of_the_documents_work() {
     let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
@@ -75,11 +77,11 @@ fn commands_of_the_documents_work() {
         assert_eq!(code, 0, "{arguments}\n{stdout}{stderr}");
         stdout
     };
-    for (name, least, outputs) in DOCUMENTS {
+    for (name, min_commands, outputs) in DOCUMENTS {
         let document = text(name);
         let commands = commands(&document);
         assert!(
-            commands.len() >= least,
+            commands.len() >= min_commands,
             "{name} has lost its commands: {commands:?}"
         );
         assert_eq!(
@@ -89,13 +91,13 @@ fn commands_of_the_documents_work() {
         );
         for (command, shown) in commands {
             let shorter = "--set duration=300ms --set warmup=50ms --replications";
-            let is_whole = shown.is_some() && (is_campaign || is_cheap(command));
+            let is_full_run = shown.is_some() && (is_campaign || is_cheap(command));
             let printed = match command.split_whitespace().collect::<Vec<_>>()[..] {
-                // The test of the page opens it, and those of the importer have logs.
+                // The browser tests cover `ui`, and the importer's tests have the log files.
                 ["ui" | "import", ..] | ["drill", "access.log", ..] => continue,
-                // A minute in a program for tests, which have drills of small fleets.
+                // A drill takes a minute in a test build. Other tests drill small fleets.
                 ["drill", ..] if !is_campaign => continue,
-                _ if is_whole => run(command),
+                _ if is_full_run => run(command),
                 [
                     "sweep",
                     name @ ("systems" | "scale" | "state-sharing" | "failover"),
@@ -104,7 +106,7 @@ fn commands_of_the_documents_work() {
                     "{command} {shorter} 1 --set faults=[] --set expect={{}}"
                 )),
                 ["compare", "fleet.toml", ..] => {
-                    // In JSON it does not drill.
+                    // With `--json`, `compare` skips the drill.
                     let short = command.replace("fleet", "short") + " --json";
                     run(&short.replace("at=\"10s\",for=\"5s\"", "at=\"100ms\",for=\"50ms\""))
                 }
@@ -113,7 +115,7 @@ fn commands_of_the_documents_work() {
             };
             for line in shown.unwrap_or_default().lines() {
                 let start = line.split_inclusive(": ").next().unwrap_or_default();
-                let expected = if is_whole { line } else { start };
+                let expected = if is_full_run { line } else { start };
                 assert!(
                     printed.contains(expected),
                     "{name} shows `{expected}`, not\n{printed}"

@@ -1,22 +1,24 @@
-//! Runs the real binary, above all in a folder with a sweep.
+//! Helpers that run the real `lbsim` binary, usually in a temporary directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The root directory of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 const BASE: &str = include_str!("../base.toml");
 
+/// A small sweep over `base.toml`, with 6 points and 18 runs.
 pub const SWEEP: &str = include_str!("../sweep.toml");
 
 /// A scenario with two policies, for `small.toml`.
 pub const SMALL: &str = include_str!("../small.toml");
 
-/// What a command returns if it prints nothing.
+/// The exit code, stdout and stderr of a command that succeeds and prints nothing.
 pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
 
-/// Runs a command: exit code, standard output, standard error.
+/// Runs a command and returns its exit code, stdout and stderr.
 pub fn run(command: &mut Command) -> (i32, String, String) {
     let output = command.output().expect("started");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
@@ -27,16 +29,17 @@ pub fn run(command: &mut Command) -> (i32, String, String) {
     )
 }
 
-/// Runs `lbsim` in a folder, with arguments that are separated by blanks.
+/// Runs `lbsim` in `folder` with space-separated arguments.
 pub fn lbsim(folder: impl AsRef<Path>, arguments: &str) -> (i32, String, String) {
     run(&mut command(folder, arguments))
 }
 
+/// Builds an `lbsim` command that runs in `folder` with space-separated arguments.
 pub fn command(folder: impl AsRef<Path>, arguments: &str) -> Command {
     command_of(env!("CARGO_BIN_EXE_lbsim").as_ref(), folder, arguments)
 }
 
-/// A command of any program. No shell takes the quotes away.
+/// Builds a command for any binary. Single quotes are removed, since no shell is involved.
 pub fn command_of(program: &Path, folder: impl AsRef<Path>, arguments: &str) -> Command {
     let mut command = Command::new(program);
     let arguments = arguments.replace('\'', "");
@@ -47,12 +50,13 @@ pub fn command_of(program: &Path, folder: impl AsRef<Path>, arguments: &str) -> 
     command
 }
 
-/// A text must have all these parts.
+/// Asserts that `text` contains every one of `parts`.
 pub fn has(text: &str, parts: &[&str]) {
     let missing: Vec<_> = parts.iter().filter(|part| !text.contains(**part)).collect();
     assert!(missing.is_empty(), "{missing:?} not in\n{text}");
 }
 
+/// Returns the sorted entries of a directory, or nothing if it cannot be read.
 pub fn files(folder: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(folder) else {
         return Vec::new();
@@ -64,66 +68,73 @@ pub fn files(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// A folder with a base scenario and a sweep file, removed at the end.
+/// A temporary directory in which to run `lbsim`. It is removed on drop.
 pub struct Room {
     folder: tempfile::TempDir,
 }
 
 impl Room {
+    /// Creates a sandbox with `base.toml` and the given `sweep.toml`.
     pub fn new(sweep: &str) -> Self {
         Self::with(&[("base.toml", BASE), ("sweep.toml", sweep)])
     }
 
+    /// Creates a sandbox with the given `small.toml`.
     pub fn small(scenario: &str) -> Self {
         Self::with(&[("small.toml", scenario)])
     }
 
-    /// A folder with these files only.
+    /// Creates a sandbox with only the given files, as pairs of name and contents.
     pub fn with(files: &[(&str, &str)]) -> Self {
-        let room = Self {
+        let sandbox = Self {
             folder: tempfile::tempdir().expect("a folder"),
         };
         for (name, text) in files {
-            room.write(name, text);
+            sandbox.write(name, text);
         }
-        room
+        sandbox
     }
 
-    /// A sweep with 8 runs for each replication, long enough to be stopped in the middle.
+    /// Creates a sandbox with a sweep of 8 runs per replication, long enough to be interrupted.
     pub fn long(replications: u32, duration: &str) -> Self {
         let head = format!("replications = {replications}\nset.duration = \"{duration}\"");
         let sweep = SWEEP.replace("replications = 3", &head);
         Self::new(&sweep.replace("\"random\"]", "\"random\", \"round_robin\"]"))
     }
 
+    /// Returns the absolute path of a file in the sandbox.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
+    /// Writes a file in the sandbox.
     pub fn write(&self, name: &str, text: &str) {
         std::fs::write(self.path(name), text).expect("written");
     }
 
+    /// Reads a file in the sandbox.
     pub fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
     }
 
+    /// Builds an `lbsim` command that runs in the sandbox.
     pub fn command(&self, arguments: &str) -> Command {
         command(self.folder.path(), arguments)
     }
 
+    /// Runs `lbsim` in the sandbox and returns its exit code, stdout and stderr.
     pub fn lbsim(&self, arguments: &str) -> (i32, String, String) {
         run(&mut self.command(arguments))
     }
 
-    /// What a command prints that must succeed, and says nothing else.
+    /// Asserts that a command succeeds with an empty stderr, and returns its stdout.
     pub fn prints(&self, arguments: &str) -> String {
         let (code, stdout, stderr) = self.lbsim(arguments);
         assert_eq!((code, stderr.as_str()), (0, ""), "{arguments}");
         stdout
     }
 
-    /// Runs a command whose input must be refused with this message.
+    /// Asserts that a command rejects its input with an error that contains `message`.
     pub fn refuses(&self, arguments: &str, message: &str) {
         let (code, stdout, stderr) = self.lbsim(arguments);
         assert!(
@@ -132,7 +143,7 @@ impl Room {
         );
     }
 
-    /// Runs a command that must succeed without output.
+    /// Runs a command with `--quiet` and asserts that it succeeds without output.
     pub fn quietly(&self, arguments: &str) {
         assert_eq!(
             self.lbsim(&format!("{arguments} --quiet")),
@@ -151,7 +162,7 @@ impl Room {
         self.sweep(&format!("{out} --shard {shard}"));
     }
 
-    /// The lines of all journals in a folder of results.
+    /// Returns the lines of all journals in the results directory `out`.
     pub fn journal(&self, out: &str) -> Vec<String> {
         let read = |path: PathBuf| std::fs::read_to_string(path).expect("readable");
         let texts = files(&self.path(out).join("journal")).into_iter().map(read);
@@ -160,7 +171,7 @@ impl Room {
             .collect()
     }
 
-    /// The tables of a finished sweep, by name.
+    /// Returns the CSV files of a finished sweep, keyed by file name.
     pub fn results(&self, out: &str) -> BTreeMap<String, Vec<u8>> {
         let mut paths = files(&self.path(out));
         paths.retain(|path| path.extension().is_some_and(|end| end == "csv"));

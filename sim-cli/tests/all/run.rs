@@ -1,4 +1,4 @@
-//! `lbsim run`: what it prints, writes and returns.
+//! Tests of the output, files and exit codes of `lbsim run`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::room::{Room, SMALL, files};
 
-/// Every file below a folder by its path.
+/// Returns the contents of every file under `folder`, keyed by path.
 fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut contents = BTreeMap::new();
     for path in files(folder) {
@@ -28,18 +28,22 @@ fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn a_summary_reads_like_this() {
-    let room = Room::small(SMALL);
-    insta::assert_snapshot!("summary", room.prints("run small.toml"));
-    assert_eq!(contents(&room.path("")).len(), 1, "no files without --out");
+fn the_summary_matches_its_snapshot() {
+    let sandbox = Room::small(SMALL);
+    insta::assert_snapshot!("summary", sandbox.prints("run small.toml"));
+    assert_eq!(
+        contents(&sandbox.path("")).len(),
+        1,
+        "no files without --out"
+    );
 }
 
-/// Also those of a single zone.
+/// The per-zone latencies must be marked too.
 #[test]
 fn latencies_are_marked_if_there_is_no_steady_state() {
-    let room = Room::small(SMALL);
+    let sandbox = Room::small(SMALL);
     for (load, is_marked) in [("130%", true), ("60%", false)] {
-        let text = room.prints(&format!(
+        let text = sandbox.prints(&format!(
             "run small.toml --set workload.arrivals.poisson.rate={load} --set nodes.count={{a=1,b=1}} \
              --set servers.0.count={{a=5,b=5}} --set expect={{}}"
         ));
@@ -60,8 +64,8 @@ fn latencies_are_marked_if_there_is_no_steady_state() {
 
 #[test]
 fn json_is_one_object() {
-    let room = Room::small(SMALL);
-    let stdout = room.prints("run small.toml --json --seed 9 --replications 3");
+    let sandbox = Room::small(SMALL);
+    let stdout = sandbox.prints("run small.toml --json --seed 9 --replications 3");
     let object: Value = serde_json::from_str(&stdout).expect("one JSON object");
     assert_eq!(
         (&object["name"], &object["seed"]),
@@ -83,11 +87,11 @@ fn json_is_one_object() {
 
 #[test]
 fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
-    let room = Room::small(SMALL);
-    let out = room.path("out");
+    let sandbox = Room::small(SMALL);
+    let out = sandbox.path("out");
     let [(first, manifest), (second, _)] = [1, 2].map(|threads| {
         let _ = fs::remove_dir_all(&out);
-        room.quietly(&format!(
+        sandbox.quietly(&format!(
             "run small.toml --out out --threads {threads} --set nodes.count=3"
         ));
         fs::remove_dir_all(out.join("journal")).expect("removed");
@@ -117,11 +121,12 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     assert_eq!(row["ok"], histogram.len().to_string());
 }
 
-/// Method: a run with more replications takes over those that are there; another scenario replaces all files.
+/// Raising the number of replications reuses the existing runs. A different scenario replaces all
+/// files.
 #[test]
-fn a_run_goes_on_where_it_was() {
-    let room = Room::small(SMALL);
-    let journals = || files(&room.path("out/journal")).len();
+fn a_run_resumes_from_existing_results() {
+    let sandbox = Room::small(SMALL);
+    let journals = || files(&sandbox.path("out/journal")).len();
     for (arguments, expected) in [
         ("--replications 2", 1),
         ("--replications 3", 2),
@@ -129,29 +134,29 @@ fn a_run_goes_on_where_it_was() {
         ("--replications 3 --set policy=random --seed 9", 1),
     ] {
         for out in ["out", "new"] {
-            room.quietly(&format!("run small.toml {arguments} --out {out}"));
+            sandbox.quietly(&format!("run small.toml {arguments} --out {out}"));
         }
         assert_eq!(journals(), expected, "{arguments}");
         let [files, new] = ["out", "new"].map(|name| {
-            let files = contents(&room.path(name)).into_iter();
+            let files = contents(&sandbox.path(name)).into_iter();
             let files = files.map(|(path, bytes)| (path.replace("/new/", "/out/"), bytes));
             let is_table =
                 |(path, _): &(String, _)| path.ends_with("csv") || path.ends_with("hlog");
             files.filter(is_table).collect::<BTreeMap<_, _>>()
         });
         assert!(files == new, "{arguments}: {:?}", files.keys());
-        fs::remove_dir_all(room.path("new")).expect("removed");
+        fs::remove_dir_all(sandbox.path("new")).expect("removed");
     }
 }
 
 #[test]
-fn the_exit_code_tells_what_went_wrong() {
-    let room = Room::small(SMALL);
-    room.refuses("run small.toml --out small.toml/out", "small.toml/out");
-    room.write("small.toml", &SMALL.replace("success_rate", "happiness"));
-    room.refuses("run small.toml", "happiness");
-    room.write("small.toml", &SMALL.replace(">= 0.5", "< 0.5"));
-    let (code, stdout, _) = room.lbsim("run small.toml --quiet");
+fn the_exit_code_identifies_the_kind_of_failure() {
+    let sandbox = Room::small(SMALL);
+    sandbox.refuses("run small.toml --out small.toml/out", "small.toml/out");
+    sandbox.write("small.toml", &SMALL.replace("success_rate", "happiness"));
+    sandbox.refuses("run small.toml", "happiness");
+    sandbox.write("small.toml", &SMALL.replace(">= 0.5", "< 0.5"));
+    let (code, stdout, _) = sandbox.lbsim("run small.toml --quiet");
     assert_eq!(
         (code, stdout.lines().count()),
         (1, 2),
@@ -163,15 +168,15 @@ fn the_exit_code_tells_what_went_wrong() {
     );
 }
 
-/// Names of policies may have what names of files do not.
+/// Policy names may contain characters that file names cannot.
 #[test]
-fn each_policy_has_files_of_its_own() {
+fn each_policy_gets_separate_files() {
     let policies = "policy = { 'a b' = { of = 'random' }, a_b = { of = 'random' }, 'a/b' = { of = 'random' } }\n";
     let scenario = "name = 'x'\nduration = '1s'\nreplications = 2\n\
                     servers = [{ capacity = 1, service.constant.mean = '9ms' }]\n\
                     workload.arrivals.poisson.rate = '50%'\n";
-    let room = Room::with(&[("named.toml", &(policies.to_owned() + scenario))]);
-    let (code, _, errors) = room.lbsim("run named.toml --out out");
+    let sandbox = Room::with(&[("named.toml", &(policies.to_owned() + scenario))]);
+    let (code, _, errors) = sandbox.lbsim("run named.toml --out out");
     assert_eq!(code, 0, "{errors}");
-    assert_eq!(files(&room.path("out/latency")).len(), 6);
+    assert_eq!(files(&sandbox.path("out/latency")).len(), 6);
 }

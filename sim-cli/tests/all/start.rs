@@ -1,4 +1,4 @@
-//! The first minutes with lbsim: samples by name, and `lbsim new`.
+//! Tests of what a new user tries first: bundled samples, the tour and `lbsim new`.
 
 use std::fs;
 use std::path::Path;
@@ -14,46 +14,46 @@ const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 
 #[test]
 fn samples_have_the_results_of_their_files_in_any_folder() {
-    let room = Room::with(&[]);
-    // Results of an earlier run do not hide the sample.
-    fs::create_dir(room.path("herd")).expect("created");
-    for (command, name, more) in [
+    let sandbox = Room::with(&[]);
+    // A results directory with the same name must not shadow the sample.
+    fs::create_dir(sandbox.path("herd")).expect("created");
+    for (command, name, extra_arguments) in [
         ("check", "two-generations", "--set nodes.count=2"),
         ("run", "herd", &format!("--json {SHORT}")),
-        // It finds its trace.
+        // This sample must find its bundled trace file.
         (
             "run",
             "trace-functions",
             "--json --set duration=10s --set expect={}",
         ),
     ] {
-        let by_name = room.lbsim(&format!("{command} {name} {more}"));
+        let by_name = sandbox.lbsim(&format!("{command} {name} {extra_arguments}"));
         let by_path = lbsim(
             ROOT,
-            &format!("{command} data/scenarios/{name}.toml {more}"),
+            &format!("{command} data/scenarios/{name}.toml {extra_arguments}"),
         );
         assert_eq!(by_name.0, 0, "{}", by_name.2);
         assert_eq!(by_name, by_path);
     }
-    room.quietly(&format!("sweep quickstart --out out {SHORT}"));
-    assert!(room.path("out/points.csv").exists());
-    assert_eq!(room.prints("check"), room.prints("check quickstart"));
+    sandbox.quietly(&format!("sweep quickstart --out out {SHORT}"));
+    assert!(sandbox.path("out/points.csv").exists());
+    assert_eq!(sandbox.prints("check"), sandbox.prints("check quickstart"));
 }
 
 #[test]
-fn a_file_goes_before_a_sample() {
-    let room = Room::with(&[]);
+fn a_file_takes_precedence_over_a_sample() {
+    let sandbox = Room::with(&[]);
     fs::copy(
         format!("{ROOT}/data/scenarios/lying.toml"),
-        room.path("herd"),
+        sandbox.path("herd"),
     )
     .expect("a copy");
-    assert!(room.lbsim("check herd").1.contains("scenario   lying"));
-    room.refuses("sweep herd --out out", "this is a scenario");
+    assert!(sandbox.lbsim("check herd").1.contains("scenario   lying"));
+    sandbox.refuses("sweep herd --out out", "this is a scenario");
 }
 
 #[test]
-fn every_sample_says_in_a_line_what_it_shows() {
+fn every_sample_has_a_one_line_description() {
     let (_, list, _) = lbsim(ROOT, "list samples");
     for folder in ["scenarios", "sweeps"] {
         for file in crate::room::files(format!("{ROOT}/data/{folder}").as_ref()) {
@@ -73,19 +73,19 @@ fn every_sample_says_in_a_line_what_it_shows() {
 
 #[test]
 fn every_scenario_answers_one_question() {
-    let found = files::questions()
+    let listed = files::questions()
         .into_iter()
         .flat_map(|(_, samples)| samples);
-    let mut found: Vec<&str> = found.map(|sample| sample.name).collect();
+    let mut listed: Vec<&str> = listed.map(|sample| sample.name).collect();
     let mut all: Vec<&str> = files::samples(SCENARIOS)
         .map(|sample| sample.name)
         .collect();
-    found.sort_unstable();
+    listed.sort_unstable();
     all.sort_unstable();
-    assert_eq!(found, all);
+    assert_eq!(listed, all);
 }
 
-/// Goal: each choice is a film of its policies that a browser simulates at once.
+/// Each choice must be a valid animation of its policies that is cheap enough for a browser.
 #[test]
 fn each_choice_of_the_tour_can_be_shown() {
     let tour: toml::Table = files::text("tour.toml").parse().expect("TOML");
@@ -96,8 +96,8 @@ fn each_choice_of_the_tour_can_be_shown() {
         let path = files::sample(SCENARIOS, name).unwrap_or_else(|| panic!("no sample {name}"));
         let text = files::read(&path).expect("a text");
         for choice in step["choices"].as_array().expect("choices") {
-            let of_choice = |key| choice.get(key);
-            let set = of_choice("set")
+            let choice_value = |key| choice.get(key);
+            let set = choice_value("set")
                 .and_then(toml::Value::as_table)
                 .into_iter()
                 .flatten();
@@ -107,13 +107,13 @@ fn each_choice_of_the_tour_can_be_shown() {
             let scenario = Scenario::parse(&text, &set, &|_| Err("no file".to_owned()));
             let scenario = scenario.unwrap_or_else(|error| panic!("{name}, {choice}: {error:?}"));
             let labels = policy_labels(&scenario);
-            let sides = of_choice("sides")
+            let sides = choice_value("sides")
                 .unwrap_or(&step["sides"])
                 .as_array()
                 .expect("sides");
-            let is_there = |side: &toml::Value| labels.iter().any(|l| Some(&**l) == side.as_str());
+            let is_policy = |side: &toml::Value| labels.iter().any(|l| Some(&**l) == side.as_str());
             assert!(
-                (1..=2).contains(&sides.len()) && sides.iter().all(is_there),
+                (1..=2).contains(&sides.len()) && sides.iter().all(is_policy),
                 "{name}: {sides:?}"
             );
             let cost_ns = Job::new(&scenario).cost_ns;
@@ -129,23 +129,23 @@ fn each_choice_of_the_tour_can_be_shown() {
 }
 
 #[test]
-fn a_new_file_is_valid_says_what_is_next_and_replaces_nothing() {
-    let room = Room::with(&[]);
+fn new_writes_a_valid_file_and_does_not_overwrite() {
+    let sandbox = Room::with(&[]);
     let new = "new --servers 40 --slots 12 --service 60ms --rate 4200/s";
     has(
-        &room.prints(new),
+        &sandbox.prints(new),
         &["8000 requests/s", "\n  lbsim run fleet.toml "],
     );
     has(
-        &room.prints("check fleet.toml"),
+        &sandbox.prints("check fleet.toml"),
         &["4200 requests/s, 52.5 % of the capacity"],
     );
-    insta::assert_snapshot!("new", room.read("fleet.toml"));
+    insta::assert_snapshot!("new", sandbox.read("fleet.toml"));
     for (arguments, code) in [
         (new.to_owned(), 2),
         (format!("{new} --force"), 0),
         ("new x.toml".to_owned(), 2),
     ] {
-        assert_eq!(room.lbsim(&arguments).0, code, "{arguments}");
+        assert_eq!(sandbox.lbsim(&arguments).0, code, "{arguments}");
     }
 }

@@ -1,4 +1,5 @@
-//! Sweeps on the real binary. They give the same bytes on any number of threads and shards, in any order.
+//! End-to-end tests of sweeps. Their output is byte-identical for any number of threads and shards,
+//! run in any order.
 
 use std::collections::BTreeMap;
 #[expect(
@@ -9,42 +10,46 @@ use std::time::Instant;
 
 use crate::room::{Room, SWEEP, files, has};
 
-/// Method: a sweep on one thread against others, whose shards have a folder each or share one.
+/// Compares a single-threaded sweep with parallel and sharded ones, in shared and separate
+/// directories.
 #[test]
 fn jobs_and_shards_change_nothing() {
-    let room = Room::new(SWEEP);
-    room.sweep("whole --jobs 1");
-    let whole = room.results("whole");
-    assert_eq!((whole.len(), room.journal("whole").len()), (3, 18));
-    room.sweep("two --jobs 2");
-    assert!(room.results("two") == whole, "--jobs 2");
+    let sandbox = Room::new(SWEEP);
+    sandbox.sweep("whole --jobs 1");
+    let whole = sandbox.results("whole");
+    assert_eq!((whole.len(), sandbox.journal("whole").len()), (3, 18));
+    sandbox.sweep("two --jobs 2");
+    assert!(sandbox.results("two") == whole, "--jobs 2");
     for shard in ["2/20", "0/3", "2/3"] {
-        room.shard(shard, "shared");
-        assert!(room.results("shared").is_empty());
+        sandbox.shard(shard, "shared");
+        assert!(sandbox.results("shared").is_empty());
     }
-    assert_eq!(room.journal("shared").len(), 12);
-    // What is missing is made now.
-    room.sweep("shared");
-    assert!(room.results("shared") == whole);
-    assert_eq!(room.journal("shared").len(), 18);
+    assert_eq!(sandbox.journal("shared").len(), 12);
+    // An unsharded run fills in the missing runs.
+    sandbox.sweep("shared");
+    assert!(sandbox.results("shared") == whole);
+    assert_eq!(sandbox.journal("shared").len(), 18);
 
     let folders = ["a", "b", "c"];
     for (i, folder) in folders.iter().enumerate() {
-        room.shard(&format!("{i}/3"), folder);
+        sandbox.shard(&format!("{i}/3"), folder);
     }
-    assert_eq!(room.prints("compare a b c"), room.prints("compare whole"));
-    room.refuses("compare a b", "`a` lacks runs");
+    assert_eq!(
+        sandbox.prints("compare a b c"),
+        sandbox.prints("compare whole")
+    );
+    sandbox.refuses("compare a b", "`a` lacks runs");
 }
 
-/// Goal: the number of replications for a target, and the warm-up, depend on results alone.
-/// Method: threads and shards, as above; then a run is lost, and only that one is repeated.
+/// The automatic warmup and the number of replications for a precision target must not depend on
+/// threads or shards. If a run is lost, only that run is repeated.
 #[test]
 fn targets_and_warm_ups_depend_on_results_alone() {
     let head = "replications = 3\nreplications_max = 20\ntarget = { latency_ms_mean = \"5%\" }\nset.warmup = \"auto\"\n";
-    let room = Room::new(&SWEEP.replace("replications = 3\n", head));
-    room.sweep("whole --jobs 1");
-    let whole = room.results("whole");
-    let table = room.read("whole/runs.csv");
+    let sandbox = Room::new(&SWEEP.replace("replications = 3\n", head));
+    sandbox.sweep("whole --jobs 1");
+    let whole = sandbox.results("whole");
+    let table = sandbox.read("whole/runs.csv");
     let count = |point: u32| {
         table
             .lines()
@@ -54,13 +59,13 @@ fn targets_and_warm_ups_depend_on_results_alone() {
     let counts: Vec<usize> = (0..6).map(count).collect();
     assert!(counts.iter().any(|count| *count > 3) && counts.iter().all(|count| *count <= 20));
     for shard in ["0/3", "1/3", "2/3"] {
-        room.shard(shard, "out");
+        sandbox.shard(shard, "out");
     }
-    room.sweep("out");
-    assert!(room.results("out") == whole);
+    sandbox.sweep("out");
+    assert!(sandbox.results("out") == whole);
     let (path, lines) = (
-        &files(&room.path("whole/journal"))[0],
-        room.journal("whole"),
+        &files(&sandbox.path("whole/journal"))[0],
+        sandbox.journal("whole"),
     );
     let lost = lines
         .iter()
@@ -68,16 +73,16 @@ fn targets_and_warm_ups_depend_on_results_alone() {
         .expect("a run");
     let kept = [&lines[..lost], &lines[lost + 1..], &[String::new()]].concat();
     std::fs::write(path, kept.join("\n")).expect("written");
-    room.sweep("whole --jobs 2");
-    assert!(room.results("whole") == whole);
-    assert_eq!(room.journal("whole").len(), lines.len());
+    sandbox.sweep("whole --jobs 2");
+    assert!(sandbox.results("whole") == whole);
+    assert_eq!(sandbox.journal("whole").len(), lines.len());
 }
 
 #[test]
-fn the_end_says_what_was_found_and_where_it_is() {
-    let room = Room::new(SWEEP);
+fn the_summary_shows_results_and_their_location() {
+    let sandbox = Room::new(SWEEP);
     let folder = "files are in out/small-sweep";
-    let stdout = room.prints("sweep sweep.toml");
+    let stdout = sandbox.prints("sweep sweep.toml");
     has(
         &stdout,
         &[
@@ -87,7 +92,7 @@ fn the_end_says_what_was_found_and_where_it_is() {
             folder,
         ],
     );
-    let stdout = room.prints("sweep sweep.toml --json");
+    let stdout = sandbox.prints("sweep sweep.toml --json");
     assert_eq!(stdout.matches('\n').count(), 1);
     let object: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
     assert_eq!(
@@ -102,35 +107,36 @@ fn the_end_says_what_was_found_and_where_it_is() {
     );
 }
 
-/// Goal: the metrics of the file are shown in its order, or named; the first one judges, here and in `lbsim compare`.
+/// The sweep file's metrics are shown, or at least named, in their given order. The first one
+/// decides the verdict, both here and in `lbsim compare`.
 #[test]
-fn the_file_says_which_metrics_count() {
-    let asked = "view_error_mean latency_ms_p99 latency_ms_mean success_rate control_bytes_per_s goodput_per_s utilisation";
-    let names = format!("metrics = [\"{}\"]\n", asked.replace(' ', "\", \""));
-    let room =
+fn the_sweep_file_selects_the_metrics() {
+    let requested = "view_error_mean latency_ms_p99 latency_ms_mean success_rate control_bytes_per_s goodput_per_s utilisation";
+    let names = format!("metrics = [\"{}\"]\n", requested.replace(' ', "\", \""));
+    let sandbox =
         Room::new(&SWEEP.replace("replications = 3\n", &format!("replications = 3\n{names}")));
-    let text = room.prints("sweep sweep.toml --out out");
-    let answer = room.prints("compare out");
-    let places = asked.split(' ').map(|name| text.find(name));
+    let text = sandbox.prints("sweep sweep.toml --out out");
+    let comparison = sandbox.prints("compare out");
+    let positions = requested.split(' ').map(|name| text.find(name));
     assert!(
-        places.clone().all(|place| place.is_some()) && places.is_sorted(),
+        positions.clone().all(|position| position.is_some()) && positions.is_sorted(),
         "{text}"
     );
     assert!(text.contains("no room here, but in points.csv: "), "{text}");
-    let first = answer.lines().next().expect("a line");
+    let first = comparison.lines().next().expect("a line");
     assert!(
         first.starts_with("view_error_mean: ") && text.contains(first),
         "{first}\n{text}"
     );
 }
 
-/// Goal: the tables agree with each other. Method: means and differences are computed from `runs.csv`.
+/// Recomputes the means in `points.csv` and the differences in `paired.csv` from `runs.csv`.
 #[test]
 fn tables_agree_with_each_other() {
-    let room = Room::new(SWEEP);
-    room.sweep("out");
+    let sandbox = Room::new(SWEEP);
+    sandbox.sweep("out");
     let table = |name: &str| -> Vec<BTreeMap<String, String>> {
-        let text = room.read(&format!("out/{name}"));
+        let text = sandbox.read(&format!("out/{name}"));
         let mut reader = csv::Reader::from_reader(text.as_bytes());
         let columns = reader.headers().expect("a header").len();
         let rows = reader.deserialize().map(|row| row.expect("equal lengths"));
@@ -145,8 +151,11 @@ fn tables_agree_with_each_other() {
     assert_eq!((runs.len(), points.len(), paired.len()), (18, 6, 4));
     let number = |text: &str| -> f64 { text.parse().unwrap_or_else(|_| panic!("`{text}`")) };
     let mean = |point: &str| {
-        let of = runs.iter().filter(|run| run["point"] == point);
-        of.map(|run| number(&run["latency_ms_mean"])).sum::<f64>() / 3.0
+        let point_runs = runs.iter().filter(|run| run["point"] == point);
+        point_runs
+            .map(|run| number(&run["latency_ms_mean"]))
+            .sum::<f64>()
+            / 3.0
     };
     for row in &paired {
         let difference = mean(&row["point"]) - mean(&row["baseline_point"]);
@@ -167,21 +176,21 @@ fn tables_agree_with_each_other() {
     }
 }
 
-/// A sweep that has grown simulates only what is new, and gives the same files as if it had always been so.
+/// An extended sweep simulates only the new points, and produces the same files as a fresh run.
 #[test]
-fn a_sweep_that_has_changed_keeps_what_it_can() {
-    let room = Room::new(&SWEEP.replace(", \"20ms\"", ""));
-    room.sweep("out");
-    assert_eq!(room.journal("out").len(), 9);
-    room.write("sweep.toml", SWEEP);
-    room.sweep("out");
-    room.sweep("new");
-    assert_eq!(room.journal("out").len(), 18);
-    assert!(room.results("out") == room.results("new"));
+fn a_changed_sweep_reuses_existing_runs() {
+    let sandbox = Room::new(&SWEEP.replace(", \"20ms\"", ""));
+    sandbox.sweep("out");
+    assert_eq!(sandbox.journal("out").len(), 9);
+    sandbox.write("sweep.toml", SWEEP);
+    sandbox.sweep("out");
+    sandbox.sweep("new");
+    assert_eq!(sandbox.journal("out").len(), 18);
+    assert!(sandbox.results("out") == sandbox.results("new"));
 }
 
-/// Goal: a shard of a large sweep starts soon and in little memory.
-/// Method: a finished shard of 100 runs is started 5 times. The fastest counts, as the machine may be busy.
+/// A shard of a large sweep must start quickly and use little memory. The test restarts a finished
+/// shard of 100 runs five times and takes the fastest, because the machine may be busy.
 #[test]
 #[expect(
     clippy::disallowed_types,
@@ -194,25 +203,25 @@ fn a_shard_of_100_000_runs_starts_soon() {
             10.0 + f64::from(i) / 10.0
         )
     };
-    let room = Room::new(&format!(
+    let sandbox = Room::new(&format!(
         "name = \"large\"\nbase = \"base.toml\"\nreplications = 200\nset.duration = \"60ms\"\n\
          [axes]\n\"workload.arrivals\" = [{}]\n",
         (0..500).map(load).collect::<Vec<_>>().join(", ")
     ));
-    room.shard("7/1000", "out");
+    sandbox.shard("7/1000", "out");
     let mut fastest_s = f64::INFINITY;
     for _ in 0..5 {
         let started = Instant::now();
-        let (_, stdout, _) = room.lbsim("sweep sweep.toml --shard 7/1000 --out out --json");
+        let (_, stdout, _) = sandbox.lbsim("sweep sweep.toml --shard 7/1000 --out out --json");
         fastest_s = fastest_s.min(started.elapsed().as_secs_f64());
-        let told: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
+        let summary: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
         assert_eq!(
-            (&told["runs"], &told["reused"]),
+            (&summary["runs"], &summary["reused"]),
             (&100.into(), &100.into()),
-            "{told}"
+            "{summary}"
         );
-        let peak = told["peak_memory_bytes"].as_u64();
-        assert!(peak.is_none_or(|bytes| bytes < 30_000_000), "{told}");
+        let peak = summary["peak_memory_bytes"].as_u64();
+        assert!(peak.is_none_or(|bytes| bytes < 30_000_000), "{summary}");
     }
     assert!(fastest_s < 2.0, "{fastest_s}");
 }

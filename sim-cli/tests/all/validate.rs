@@ -1,4 +1,4 @@
-//! `lbsim validate` and its file, as a user sees them.
+//! Tests of `lbsim validate` and the CSV file that it writes.
 
 use std::fs;
 
@@ -8,24 +8,24 @@ fn validate(arguments: &str) -> (i32, String, String) {
     lbsim(".", &format!("validate --quick --quiet {arguments}"))
 }
 
-/// Method: a row of the file is changed. It stays as it is unless the seed is another one.
+/// The test edits a row of the file. The edit must survive a second run unless the seed changes.
 #[test]
 fn finished_cases_are_not_measured_again() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("validation.csv");
-    let one = format!(
+    let single_case = format!(
         "--only erlb-c4-a4@constant --out {}",
         folder.path().display()
     );
-    let measured = |arguments: &str| {
+    let run_and_read = |arguments: &str| {
         assert_eq!(validate(arguments).0, 0);
         fs::read_to_string(&file).expect("readable")
     };
-    let text = measured(&one);
+    let text = run_and_read(&single_case);
     let marked = text.replace("accounted,RX,1.0,", "accounted,RX,0.999999999,");
     assert_ne!(text, marked);
     fs::write(&file, &marked).expect("written");
-    assert_eq!(measured(&one), marked);
-    assert!(!measured(&format!("{one} --seed 2")).contains("0.999999999"));
+    assert_eq!(run_and_read(&single_case), marked);
+    assert!(!run_and_read(&format!("{single_case} --seed 2")).contains("0.999999999"));
     assert_eq!(validate("--only nothing").0, 2);
 }

@@ -1,4 +1,4 @@
-//! Servers of the reference engine that call a fleet behind.
+//! Calls from servers to a dependency, in the reference engine.
 
 use std::collections::VecDeque;
 
@@ -12,19 +12,23 @@ use crate::model::session::Session;
 use crate::server::event::calls::{Call, answer_after, demand_of_call, number_of_calls};
 use crate::server::{Meters, overlap_ns};
 
+/// A server's calls to its dependency.
 #[derive(Default)]
-pub struct Calling {
-    /// Those that have done their own work.
+pub struct DependencyCalls {
+    /// Attempts that have finished their local work and are blocked on calls.
     pub callers: Vec<Caller>,
-    /// Admissions of those that wait until fewer calls are under way.
+    /// Admission numbers of the callers that are waiting because the call limit is reached.
     queue: VecDeque<u64>,
 }
 
+/// An attempt that keeps its slot while it calls the dependency.
 pub struct Caller {
     attempt: Attempt,
+    /// When the attempt finished its local work.
     since_ns: Nanos,
-    left: u32,
-    is_under_way: bool,
+    /// Number of calls still to make, including the current one.
+    remaining: u32,
+    is_in_flight: bool,
 }
 
 impl<'a> Server<'a> {
@@ -32,7 +36,8 @@ impl<'a> Server<'a> {
         self.group.conduct.as_ref()?.calls.as_ref()
     }
 
-    fn bits(&self, attempt: &Attempt) -> u64 {
+    /// Returns the random bits that determine the number and size of an attempt's calls.
+    fn random_bits(&self, attempt: &Attempt) -> u64 {
         let Attempt {
             demand, admission, ..
         } = *attempt;
@@ -43,126 +48,131 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// A caller is named by its server, and by how many were admitted there before it.
-    fn name(&self, admission: u64) -> Session {
+    /// Returns the ID of a caller: its server, and the number of attempts admitted there before it.
+    fn caller_id(&self, admission: u64) -> Session {
         Session {
             number: self.id.0,
             earlier: admission as u32 - 1,
         }
     }
 
-    /// False if the attempt needs nobody else.
-    pub fn call_first(
+    /// Starts an attempt's first call. Returns false if the attempt makes no calls.
+    pub fn start_calls(
         &mut self,
         attempt: Attempt,
         events: &mut Events,
-        meters: &mut Meters,
+        totals: &mut Meters,
     ) -> bool {
         let Some(calls) = self.calls() else {
             return false;
         };
-        let left = number_of_calls(calls, self.bits(&attempt));
-        if left > 0 {
+        let remaining = number_of_calls(calls, self.random_bits(&attempt));
+        if remaining > 0 {
             let caller = Caller {
                 attempt,
                 since_ns: events.now_ns,
-                left,
-                is_under_way: false,
+                remaining,
+                is_in_flight: false,
             };
-            self.calling.callers.push(caller);
-            self.call(attempt.admission, events, meters);
+            self.dependency_calls.callers.push(caller);
+            self.call(attempt.admission, events, totals);
         }
-        left > 0
+        remaining > 0
     }
 
-    fn is_full(&self, calls: &CallsConfig) -> bool {
-        let under_way = self
-            .calling
+    fn is_at_call_limit(&self, calls: &CallsConfig) -> bool {
+        let in_flight = self
+            .dependency_calls
             .callers
             .iter()
-            .filter(|caller| caller.is_under_way)
+            .filter(|caller| caller.is_in_flight)
             .count();
-        calls.limit.is_some_and(|limit| under_way >= limit as usize)
+        calls.limit.is_some_and(|limit| in_flight >= limit as usize)
     }
 
-    fn call(&mut self, admission: u64, events: &mut Events, meters: &mut Meters) {
+    /// Makes a caller's next call. At the call limit, the call is queued or fails.
+    fn call(&mut self, admission: u64, events: &mut Events, totals: &mut Meters) {
         let Some(calls) = self.calls() else { return };
-        if self.is_full(calls) {
+        if self.is_at_call_limit(calls) {
             match calls.when_full {
-                WhenBusy::Wait => self.calling.queue.push_back(admission),
+                WhenBusy::Wait => self.dependency_calls.queue.push_back(admission),
                 WhenBusy::Fail => {
-                    self.end_calls(admission, answer_after(calls, Status::Full), events, meters);
+                    self.end_calls(admission, answer_after(calls, Status::Full), events, totals);
                 }
             }
             return;
         }
-        self.open_call(admission, events);
+        self.send_call(admission, events);
     }
 
-    fn open_call(&mut self, admission: u64, events: &mut Events) {
-        let mut callers = self.calling.callers.iter_mut();
+    fn send_call(&mut self, admission: u64, events: &mut Events) {
+        let mut callers = self.dependency_calls.callers.iter_mut();
         let caller = callers.find(|caller| caller.attempt.admission == admission);
-        let caller = caller.expect("who leaves is in no queue");
-        caller.is_under_way = true;
-        let (attempt, left) = (caller.attempt, caller.left);
-        let demand = Some(demand_of_call(self.bits(&attempt), left));
+        let caller = caller.expect("a caller is removed from the queue when it leaves");
+        caller.is_in_flight = true;
+        let (attempt, remaining) = (caller.attempt, caller.remaining);
+        let demand = Some(demand_of_call(self.random_bits(&attempt), remaining));
         events.calls.push(Call {
             at_ns: events.now_ns,
-            caller: self.name(admission),
+            caller: self.caller_id(admission),
             demand,
         });
     }
 
-    /// A call has ended; its caller may have gone.
-    pub fn called(
+    /// Handles the end of a call. Does nothing if the caller has been canceled or lost.
+    pub fn on_call_ended(
         &mut self,
         admission: u64,
         status: Status,
         events: &mut Events,
-        meters: &mut Meters,
+        totals: &mut Meters,
     ) {
         let Some(calls) = self.calls() else { return };
-        let mut callers = self.calling.callers.iter_mut();
+        let mut callers = self.dependency_calls.callers.iter_mut();
         let caller = callers.find(|caller| caller.attempt.admission == admission);
         let Some(caller) = caller else { return };
-        caller.is_under_way = false;
-        caller.left -= 1;
-        if status == Status::Ok && caller.left > 0 {
-            self.call(admission, events, meters);
+        caller.is_in_flight = false;
+        caller.remaining -= 1;
+        if status == Status::Ok && caller.remaining > 0 {
+            self.call(admission, events, totals);
         } else {
-            self.end_calls(admission, answer_after(calls, status), events, meters);
+            self.end_calls(admission, answer_after(calls, status), events, totals);
         }
-        self.call_next(events);
+        self.send_queued_calls(events);
     }
 
-    pub fn call_next(&mut self, events: &mut Events) {
-        while self.calls().is_some_and(|calls| !self.is_full(calls))
-            && let Some(admission) = self.calling.queue.pop_front()
+    /// Sends queued calls while the server is below its call limit.
+    pub fn send_queued_calls(&mut self, events: &mut Events) {
+        while self
+            .calls()
+            .is_some_and(|calls| !self.is_at_call_limit(calls))
+            && let Some(admission) = self.dependency_calls.queue.pop_front()
         {
-            self.open_call(admission, events);
+            self.send_call(admission, events);
         }
     }
 
+    /// Removes a caller and responds to its attempt with `status`.
     fn end_calls(
         &mut self,
         admission: u64,
         status: Status,
         events: &mut Events,
-        meters: &mut Meters,
+        totals: &mut Meters,
     ) {
-        let place = self
-            .calling
+        let index = self
+            .dependency_calls
             .callers
             .iter()
             .position(|caller| caller.attempt.admission == admission);
-        let attempt = self.take_caller(place.expect("it waits"), events.now_ns);
-        self.answer(attempt, status, events, meters);
+        let attempt = self.take_caller(index.expect("the caller is blocked"), events.now_ns);
+        self.respond(attempt, status, events, totals);
     }
 
-    fn take_caller(&mut self, place: usize, at_ns: Nanos) -> Attempt {
+    fn take_caller(&mut self, index: usize, at_ns: Nanos) -> Attempt {
         let Caller {
             attempt, since_ns, ..
-        } = self.calling.callers.remove(place);
+        } = self.dependency_calls.callers.remove(index);
         let waited_ns = overlap_ns(self.setup, since_ns, at_ns);
         self.result.busy_ns += u128::from(waited_ns);
         Attempt {
@@ -171,40 +181,41 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// Those that are cancelled or lost tell the fleet behind.
-    pub fn hang_up(
+    /// Removes and returns the callers for which `matches` is true, and cancels their calls in
+    /// flight.
+    pub fn remove_callers(
         &mut self,
-        is_it: &dyn Fn(&Attempt) -> bool,
+        matches: &dyn Fn(&Attempt) -> bool,
         events: &mut Events,
     ) -> Vec<Attempt> {
-        let mut gone = Vec::new();
-        while let Some(place) = self
-            .calling
+        let mut removed = Vec::new();
+        while let Some(index) = self
+            .dependency_calls
             .callers
             .iter()
-            .position(|caller| is_it(&caller.attempt))
+            .position(|caller| matches(&caller.attempt))
         {
-            let is_under_way = self.calling.callers[place].is_under_way;
-            let attempt = self.take_caller(place, events.now_ns);
-            self.calling
+            let is_in_flight = self.dependency_calls.callers[index].is_in_flight;
+            let attempt = self.take_caller(index, events.now_ns);
+            self.dependency_calls
                 .queue
                 .retain(|admission| *admission != attempt.admission);
-            if is_under_way {
-                let caller = self.name(attempt.admission);
+            if is_in_flight {
+                let caller = self.caller_id(attempt.admission);
                 events.calls.push(Call {
                     at_ns: events.now_ns,
                     caller,
                     demand: None,
                 });
             }
-            gone.push(attempt);
+            removed.push(attempt);
         }
-        gone
+        removed
     }
 
-    /// For calls that have not ended, inside the measurement window.
+    /// Returns how long each current caller has been blocked within the measurement window.
     pub fn waited_ns(&self, at_ns: Nanos) -> impl Iterator<Item = Nanos> {
-        self.calling
+        self.dependency_calls
             .callers
             .iter()
             .map(move |caller| overlap_ns(self.setup, caller.since_ns, at_ns))

@@ -1,6 +1,7 @@
-//! Fleets behind fleets in the reference engine: one queue of events for each.
+//! The main loop of the reference engine, which also passes calls between the fleets of a
+//! multi-tier system. Each fleet has its own event queue.
 
-use super::{Event, Missing, Reference};
+use super::{Event, NewChanges, Reference};
 use crate::base::ids::ServerId;
 use crate::base::time::Nanos;
 use crate::config::Scenario;
@@ -8,16 +9,19 @@ use crate::config::setup::zones::nodes_of_callers;
 use crate::node::traffic::Arrival;
 use crate::server::event::calls::{Call, answer_to};
 
-/// Who calls whom. Lists are by number of the fleet.
-struct Ways {
+/// Describes which fleet calls which. Each vector is indexed by fleet.
+struct CallGraph {
+    /// Network delay between two tiers.
     hop_ns: Nanos,
+    /// The fleet that calls each fleet. `None` for the front fleet.
     callers: Vec<Option<usize>>,
+    /// The fleet that each server group calls.
     called_by_group: Vec<Vec<usize>>,
-    /// Load balancers in the fleet by calling server.
+    /// The node of each fleet that each calling server sends its calls to.
     nodes: Vec<Vec<u32>>,
 }
 
-impl Ways {
+impl CallGraph {
     fn new(fleets: &[Reference<'_>], scenario: &Scenario) -> Self {
         let callers = scenario.behind.iter().map(|fleet| Some(fleet.caller));
         let callers: Vec<_> = std::iter::once(None).chain(callers).collect();
@@ -36,22 +40,22 @@ impl Ways {
         }
     }
 
-    /// Carries what a fleet has for the others.
-    fn carry(&self, fleets: &mut [Reference<'_>], number: usize) {
-        let fleet = &mut fleets[number];
+    /// Delivers the calls, cancellations and responses that a fleet has produced for other fleets.
+    fn deliver(&self, fleets: &mut [Reference<'_>], fleet_index: usize) {
+        let fleet = &mut fleets[fleet_index];
         let calls = std::mem::take(&mut fleet.events.calls);
         let ended: Vec<_> = fleet
             .nodes
             .iter_mut()
             .flat_map(|node| node.ended.drain(..))
             .collect();
-        if let Some(caller) = self.callers[number] {
-            for (at_ns, caller_name, outcome) in ended {
-                let called = Event::Called {
-                    caller: caller_name,
+        if let Some(caller) = self.callers[fleet_index] {
+            for (at_ns, caller_id, outcome) in ended {
+                let event = Event::CallEnded {
+                    caller: caller_id,
                     status: answer_to(outcome),
                 };
-                fleets[caller].events.add(at_ns + self.hop_ns, called);
+                fleets[caller].events.add(at_ns + self.hop_ns, event);
             }
         }
         for Call {
@@ -60,9 +64,9 @@ impl Ways {
             demand,
         } in calls
         {
-            let group = fleets[number].setup.group_of(ServerId(caller.number));
-            let called = self.called_by_group[number][group];
-            let Reference { setup, events, .. } = &mut fleets[called];
+            let group = fleets[fleet_index].setup.group_of(ServerId(caller.number));
+            let callee = self.called_by_group[fleet_index][group];
+            let Reference { setup, events, .. } = &mut fleets[callee];
             if let Some(demand) = demand {
                 let key = setup.key_of_call(demand);
                 let arrival = Arrival {
@@ -71,40 +75,44 @@ impl Ways {
                     key,
                     session: caller,
                 };
-                let node = self.nodes[called][caller.number as usize];
+                let node = self.nodes[callee][caller.number as usize];
                 events.add(at_ns, Event::Call { node, arrival });
             } else {
-                events.add(at_ns + self.hop_ns, Event::HangUp { caller });
+                events.add(at_ns + self.hop_ns, Event::CallerCanceled { caller });
             }
         }
     }
 }
 
-/// Runs until the fleet in front is done; returns when that was [ns].
-pub fn run(fleets: &mut [Reference<'_>], scenario: &Scenario) -> Result<Nanos, Missing> {
-    let ways = Ways::new(fleets, scenario);
+/// Runs until the front fleet is done, and returns the end time.
+pub fn run(fleets: &mut [Reference<'_>], scenario: &Scenario) -> Result<Nanos, NewChanges> {
+    let graph = CallGraph::new(fleets, scenario);
     let quantum_ns = fleets[0].setup.ticks.quantum_ns;
     for quantum in 0.. {
         let at_ns = quantum * quantum_ns;
         if fleets[0].is_over(at_ns) {
             return Ok(at_ns);
         }
-        for number in 0..fleets.len() {
-            let begun = fleets[number].begin(quantum, at_ns);
-            begun.map_err(|missing| (number, missing))?;
-            ways.carry(fleets, number);
+        for fleet_index in 0..fleets.len() {
+            fleets[fleet_index]
+                .control_step(quantum, at_ns)
+                .map_err(|changes| NewChanges {
+                    fleet: fleet_index,
+                    changes,
+                })?;
+            graph.deliver(fleets, fleet_index);
         }
         loop {
-            // Of simultaneous events, those of the fleet in front come first.
+            // Simultaneous events are handled in fleet order, front fleet first.
             let next = fleets
                 .iter()
                 .zip(0..)
-                .map(|(fleet, number)| (fleet.events.next_ns(), number));
-            let (_, number) = next.min().expect("there is a fleet");
-            let event = fleets[number].events.take_before(at_ns + quantum_ns);
+                .map(|(fleet, fleet_index)| (fleet.events.next_ns(), fleet_index));
+            let (_, fleet_index) = next.min().expect("there is a fleet");
+            let event = fleets[fleet_index].events.take_before(at_ns + quantum_ns);
             let Some(event) = event else { break };
-            fleets[number].handle(event);
-            ways.carry(fleets, number);
+            fleets[fleet_index].handle(event);
+            graph.deliver(fleets, fleet_index);
         }
     }
     unreachable!("a run has a limit")

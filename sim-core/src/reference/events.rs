@@ -1,4 +1,4 @@
-//! The queue of events of the reference engine.
+//! The event queue of the reference engine.
 
 use std::collections::BTreeMap;
 
@@ -10,91 +10,75 @@ use crate::model::session::Session;
 use crate::node::traffic::Arrival;
 use crate::server::event::calls::Call;
 
-/// What happens between two control steps. A request is named by the number of its first attempt.
+/// An event between two control steps.
+///
+/// `number` identifies an attempt within its node. `request` is the number of the request's first
+/// attempt.
 pub enum Event {
-    Completion {
-        server: u32,
-        admission: u64,
-    },
-    Attempt {
-        server: u32,
-        attempt: Attempt,
-    },
-    Cancel {
-        server: u32,
-        node: u32,
-        number: u32,
-    },
-    Check {
-        server: u32,
-        check: Check,
-    },
-    CheckAnswer {
+    /// A server finishes the local work of an attempt.
+    Completion { server: u32, admission: u64 },
+    /// An attempt reaches its server.
+    Attempt { server: u32, attempt: Attempt },
+    /// A cancellation reaches a server.
+    Cancel { server: u32, node: u32, number: u32 },
+    /// A health check reaches a server.
+    Check { server: u32, check: Check },
+    /// The response to a health check reaches its node.
+    CheckResponse {
         server: u32,
         check: Check,
         status: Status,
     },
-    Response {
-        attempt: Attempt,
-        status: Status,
-    },
-    RequestTimeout {
-        node: u32,
-        request: u32,
-    },
+    /// The response to an attempt reaches its node.
+    Response { attempt: Attempt, status: Status },
+    /// A request reaches its deadline.
+    RequestTimeout { node: u32, request: u32 },
+    /// An attempt reaches its timeout.
     AttemptTimeout {
         node: u32,
         request: u32,
         number: u32,
     },
-    Retry {
-        node: u32,
-        request: u32,
-    },
+    /// The backoff before a retry ends.
+    Retry { node: u32, request: u32 },
+    /// The hedge delay of an attempt ends.
     Hedge {
         node: u32,
         request: u32,
         number: u32,
     },
-    /// A server in front has gone, which waits for an answer.
-    HangUp {
-        caller: Session,
-    },
-    QueueTimeout {
-        node: u32,
-        serial: u32,
-    },
+    /// A calling server stops waiting for its call.
+    CallerCanceled { caller: Session },
+    /// A request reaches the time limit of a node's queue.
+    QueueTimeout { node: u32, serial: u32 },
+    /// A client request arrives. `record` is set if it comes from a trace.
     Arrival {
         node: u32,
         record: Option<TraceRecord>,
     },
-    /// A server in front calls.
-    Call {
-        node: u32,
-        arrival: Arrival,
-    },
-    /// A call of a server has ended.
-    Called {
-        caller: Session,
-        status: Status,
-    },
+    /// A call from a server of the calling fleet arrives.
+    Call { node: u32, arrival: Arrival },
+    /// The result of a call reaches the calling server.
+    CallEnded { caller: Session, status: Status },
 }
 
-/// The events to come. At one moment they happen in the order of their kinds, then of three numbers.
+/// Pending events. Simultaneous events are ordered by kind, then by their IDs, then by insertion.
 #[derive(Default)]
 pub struct Events {
     pub now_ns: Nanos,
     pub queue: BTreeMap<(Nanos, [u32; 4], u64), Event>,
-    /// Of servers, not yet on their way to the fleets behind.
+    /// Calls and cancellations from servers, not yet delivered to the dependencies.
     pub calls: Vec<Call>,
+    /// Number of events added so far, used as the last tie-breaker.
     added: u64,
 }
 
 impl Events {
+    /// Schedules an event.
     pub fn add(&mut self, at_ns: Nanos, event: Event) {
         let order = match event {
             Event::Completion { server, admission } => [0, server, 0, admission as u32],
-            Event::Called { caller, status } => {
+            Event::CallEnded { caller, status } => {
                 [0, caller.number, 1 + status as u32, caller.earlier]
             }
             Event::Attempt { server, attempt } => [1, server, attempt.node, attempt.number],
@@ -104,7 +88,7 @@ impl Events {
                 number,
             } => [1, server, node, number],
             Event::Check { server, check } => [1, server, check.node, check.number],
-            Event::CheckAnswer { check, status, .. } => {
+            Event::CheckResponse { check, status, .. } => {
                 [2, status as u32, check.number, check.node]
             }
             Event::Response { attempt, status } => [2, status as u32, attempt.number, attempt.node],
@@ -112,7 +96,7 @@ impl Events {
             Event::AttemptTimeout { node, number, .. } => [4, node, number, 0],
             Event::Retry { node, request } => [5, node, request, 0],
             Event::Hedge { node, number, .. } => [6, node, number, 0],
-            Event::HangUp { caller } => [7, caller.earlier, caller.number, 0],
+            Event::CallerCanceled { caller } => [7, caller.earlier, caller.number, 0],
             Event::QueueTimeout { node, serial } => [8, node, serial, 0],
             Event::Arrival { node, .. } => [9, node, 0, 0],
             Event::Call {
@@ -124,10 +108,12 @@ impl Events {
         self.queue.insert((at_ns, order, self.added), event);
     }
 
+    /// Schedules an event relative to the current time.
     pub fn add_after(&mut self, delay_ns: Nanos, event: Event) {
         self.add(self.now_ns.saturating_add(delay_ns), event);
     }
 
+    /// Schedules the arrival of a response at the attempt's node.
     pub fn respond(&mut self, attempt: Attempt, status: Status) {
         self.add_after(
             attempt.response_delay_ns,
@@ -135,13 +121,14 @@ impl Events {
         );
     }
 
+    /// Returns the time of the next event, or `Nanos::MAX` if there is none.
     pub fn next_ns(&self) -> Nanos {
         self.queue
             .first_key_value()
             .map_or(Nanos::MAX, |((at_ns, ..), _)| *at_ns)
     }
 
-    /// Takes the next event before `end_ns`; its moment is the present one.
+    /// Removes the next event if it is before `end_ns`, and advances the clock to it.
     pub fn take_before(&mut self, end_ns: Nanos) -> Option<Event> {
         let first = self
             .queue

@@ -1,15 +1,19 @@
-//! The reference engine: the rules of the model with one queue of events and plain loops, for tests
-//! only. `tests.rs` compares its results with those of the engine.
+//! The reference engine: a slow, simple implementation of the model that is used only in tests.
 //!
-//! Order of events, queues, requests, retries, timeouts and hedges are written here again. Shared is
-//! what has one right answer: random streams, distributions, merging of heartbeats, health rules,
-//! the state of gossip, sums. Not covered, because digests and the event server model do so: load
-//! signals, changes of speed, shedding, subsets, priorities, membership, clients in a closed loop.
+//! It has one event queue per fleet, runs on one thread and uses plain loops. `tests.rs` checks
+//! that the real engine produces identical results.
+//!
+//! Event ordering, queues, requests, retries, timeouts and hedges are implemented independently
+//! here. Code that has only one correct implementation is shared with the real engine: random
+//! streams, distributions, heartbeat merging, health rules, gossip state and totals.
+//!
+//! Load signals, speed changes, load shedding, subsets, priorities, membership and closed-loop
+//! clients are not implemented. The result digests and the event server model cover them.
 
 mod calls;
 mod chain;
 mod events;
-mod fleets_tests;
+mod multi_tier_tests;
 mod node;
 mod requests;
 mod server;
@@ -43,74 +47,81 @@ use crate::node::name_service;
 use crate::node::partitions::Links;
 use crate::node::peer_messages::{Letter, Payload, Postage};
 use crate::node::reachable::ActualState;
-use crate::node::roster::{Destination, NodeStatuses};
 use crate::node::sessions::tell_clients;
+use crate::node::statuses::{Destination, NodeStatuses};
 use crate::node::traffic::Arrival;
 use crate::server::{Meters, Snapshot};
 
+/// The simulation state of one fleet.
 struct Reference<'a> {
     setup: &'a Setup,
     events: Events,
     servers: Vec<Server<'a>>,
     nodes: Vec<Node<'a>>,
-    roster: NodeStatuses,
+    statuses: NodeStatuses,
     links: Links,
     truth: ActualState,
     autoscalers: Vec<Autoscaler>,
-    /// Heartbeats on their way, by quantum of arrival and node.
-    reports: BTreeMap<(u64, u32), Vec<Report>>,
-    /// Gossip on its way, by quantum of arrival, node, sender and number.
+    /// Heartbeats in transit, keyed by arrival quantum and receiving node.
+    heartbeats: BTreeMap<(u64, u32), Vec<Report>>,
+    /// Gossip messages in transit, keyed by arrival quantum, receiver, sender and sequence number.
     messages: BTreeMap<(u64, u32, u32, u32), Payload>,
-    /// Attempts that a partition kept from their server.
+    /// Number of attempts that were dropped by a network partition.
     cut_off: u64,
-    meters: Meters,
+    totals: Meters,
     recorders: Recorders,
-    /// Of measured requests.
+    /// Latencies of the requests that arrived in the measurement window.
     latency: LatencyTable,
     recent: RecentTable,
 }
 
-/// Changes of servers that the plan of a fleet lacks.
-type Missing = (usize, Vec<Planned<Change>>);
+/// Autoscaler decisions that are not yet part of a fleet's fault schedule.
+struct NewChanges {
+    /// Index of the fleet.
+    fleet: usize,
+    changes: Vec<Planned<Change>>,
+}
 
-/// Runs the first policy of a scenario; `trace` holds its arrivals if it replays a trace.
+/// Runs the first policy of `scenario`. `trace` holds the arrivals if the scenario replays a trace.
 fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
     let mut setups = vec![Setup::new(scenario, 0, 0)];
-    for (place, fleet) in scenario.behind.iter().enumerate() {
-        let setup = Setup::new(&scenario.to_run(place), 0, 0).called_by(&setups[fleet.caller]);
+    for (index, fleet) in scenario.behind.iter().enumerate() {
+        let setup = Setup::new(&scenario.to_run(index), 0, 0).called_by(&setups[fleet.caller]);
         setups.push(setup);
     }
-    // Whenever an autoscaler decides something new, the run begins again, with that as part of the plan.
+    // Whenever an autoscaler makes a new decision, the run restarts with that decision scheduled.
     loop {
-        match attempt(&setups, scenario, trace) {
+        match try_run(&setups, scenario, trace) {
             Ok(result) => return result,
-            Err((fleet, changes)) => setups[fleet].plan.add(changes),
+            Err(NewChanges { fleet, changes }) => setups[fleet].plan.add(changes),
         }
     }
 }
 
-fn attempt(
+/// Runs all fleets to the end, or until an autoscaler makes a decision that is not yet scheduled.
+fn try_run(
     setups: &[Setup],
     scenario: &Scenario,
     trace: &[TraceRecord],
-) -> Result<RunResult, Missing> {
+) -> Result<RunResult, NewChanges> {
     let fleets = setups.iter().map(|setup| {
         let is_front = setup.callers.is_none();
-        fleet(setup, scenario, if is_front { trace } else { &[] })
+        new_fleet(setup, scenario, if is_front { trace } else { &[] })
     });
     let mut fleets: Vec<Reference<'_>> = fleets.collect();
     let end_ns = chain::run(&mut fleets, scenario)?;
     let mut results = fleets.into_iter().map(|fleet| fleet.finish(end_ns));
-    let front = results.next().expect("there is one");
+    let front = results.next().expect("every scenario has a front fleet");
     Ok(RunResult {
         behind: results.map(Arc::new).collect(),
         ..front
     })
 }
 
-fn fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Reference<'a> {
-    let roster = NodeStatuses::new(setup);
-    let node = |id| Node::new(setup, &scenario.workload.arrivals, NodeId(id), &roster);
+/// Creates a fleet and schedules its first arrivals.
+fn new_fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Reference<'a> {
+    let statuses = NodeStatuses::new(setup);
+    let node = |id| Node::new(setup, &scenario.workload.arrivals, NodeId(id), &statuses);
     let mut reference = Reference {
         setup,
         events: Events::default(),
@@ -118,54 +129,55 @@ fn fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Re
             .map(|id| Server::new(setup, ServerId(id)))
             .collect(),
         nodes: (0..setup.nodes).map(node).collect(),
-        roster,
+        statuses,
         links: Links::default(),
         truth: ActualState::new(setup),
         autoscalers: Autoscaler::all(setup),
-        reports: BTreeMap::new(),
+        heartbeats: BTreeMap::new(),
         messages: BTreeMap::new(),
         cut_off: 0,
-        meters: Meters::default(),
+        totals: Meters::default(),
         recorders: Recorders::default(),
         latency: LatencyTable::default(),
         recent: RecentTable::default(),
     };
-    for (turn, record) in (0..).zip(trace) {
-        let node = setup.split.node_of(turn, record.at_ns);
+    for (index, record) in (0..).zip(trace) {
+        let node = setup.split.node_of(index, record.at_ns);
         let arrival = Event::Arrival {
             node,
             record: Some(*record),
         };
         reference.events.add(record.at_ns, arrival);
     }
-    (0..setup.nodes).for_each(|node| reference.plan_arrival(node));
+    (0..setup.nodes).for_each(|node| reference.schedule_arrival(node));
     reference
 }
 
 impl Reference<'_> {
-    /// Whether all measured requests have ended, or the limit is reached.
+    /// Returns true if the window has closed and either all measured requests have ended or the
+    /// time limit is reached.
     fn is_over(&self, at_ns: Nanos) -> bool {
-        let is_done = || self.nodes.iter().all(|node| node.meters.is_done());
+        let is_done = || self.nodes.iter().all(|node| node.counters.is_done());
         at_ns > self.setup.window_end_ns && (at_ns >= self.setup.limit_ns || is_done())
     }
 
-    /// Everything that happens at the beginning of a quantum.
-    fn begin(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<Change>>> {
+    /// Runs everything that happens at the start of a quantum.
+    fn control_step(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<Change>>> {
         let setup = self.setup;
         self.events.now_ns = at_ns;
         self.autoscale(quantum, at_ns)?;
-        self.server_faults(quantum);
-        self.tell_clients();
-        self.node_faults(quantum);
+        self.apply_server_faults(quantum);
+        self.deliver_cookies();
+        self.apply_node_faults(quantum);
         self.links.advance(setup, quantum);
         for server in &mut self.servers {
-            server.send_heartbeat(quantum, at_ns, &mut self.reports);
+            server.send_heartbeat(quantum, at_ns, &mut self.heartbeats);
         }
         self.merge_heartbeats(quantum, at_ns);
         self.gossip(quantum);
         self.truth.advance(setup, quantum);
         for node in &mut self.nodes {
-            node.judge(
+            node.apply_health_rules(
                 &Now {
                     setup,
                     truth: &self.truth,
@@ -182,6 +194,7 @@ impl Reference<'_> {
         Ok(())
     }
 
+    /// Advances the autoscalers that are due. Returns their unscheduled decisions as the error.
     fn autoscale(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<Change>>> {
         let Self {
             setup,
@@ -193,7 +206,9 @@ impl Reference<'_> {
             .iter_mut()
             .filter(|autoscaler| autoscaler.next_due() == quantum);
         let mut changes: Vec<_> = due
-            .flat_map(|one| one.advance(quantum, |id| servers[id as usize].worked_ns(at_ns)))
+            .flat_map(|autoscaler| {
+                autoscaler.advance(quantum, |id| servers[id as usize].worked_ns(at_ns))
+            })
             .collect();
         changes.retain(|change| !setup.plan.servers.contains(change));
         if changes.is_empty() {
@@ -203,7 +218,7 @@ impl Reference<'_> {
         }
     }
 
-    fn server_faults(&mut self, quantum: u64) {
+    fn apply_server_faults(&mut self, quantum: u64) {
         let Self {
             setup,
             servers,
@@ -232,25 +247,26 @@ impl Reference<'_> {
         }
     }
 
-    fn tell_clients(&mut self) {
+    /// Updates the clients' cookies from the latest responses. Every node holds a copy of them.
+    fn deliver_cookies(&mut self) {
         let Some(first) = self.nodes.first() else {
             return;
         };
         let mut cookies = first.cookies.clone();
-        let notes = self
+        let sessions = self
             .nodes
             .iter_mut()
-            .filter_map(|node| Some((&mut **node.sessions.as_mut()?, &mut node.meters)));
-        tell_clients(self.setup, &mut cookies, notes);
+            .filter_map(|node| Some((&mut **node.sessions.as_mut()?, &mut node.counters)));
+        tell_clients(self.setup, &mut cookies, sessions);
         self.nodes
             .iter_mut()
             .for_each(|node| node.cookies.clone_from(&cookies));
     }
 
-    fn node_faults(&mut self, quantum: u64) {
+    fn apply_node_faults(&mut self, quantum: u64) {
         let Self {
             setup,
-            roster,
+            statuses,
             nodes,
             truth,
             links,
@@ -262,10 +278,10 @@ impl Reference<'_> {
             links,
             quantum,
         };
-        while roster.change(setup, quantum, |id, change, starts| {
+        while statuses.change(setup, quantum, |id, change, starts| {
             let node = &mut nodes[id as usize];
             match change {
-                NodeChange::Leave => node.sharing.pause(),
+                NodeChange::Leave => node.gossip.pause(),
                 NodeChange::Crash => node.stop(&now),
                 NodeChange::Recover | NodeChange::Join => {
                     node.stop(&now);
@@ -278,19 +294,19 @@ impl Reference<'_> {
     fn merge_heartbeats(&mut self, quantum: u64, at_ns: Nanos) {
         for (id, node) in (0..).zip(&mut self.nodes) {
             node.listen(at_ns);
-            let mut reports = self.reports.remove(&(quantum, id)).unwrap_or_default();
-            reports.retain(|report| !self.links.cut_to_node(report.server, id));
-            reports.sort_by_key(Report::order);
-            if self.roster.is_running(id) {
-                node.learn(&name_service::announced(self.setup, quantum));
-                for report in &reports {
-                    node.merge(report);
+            let mut heartbeats = self.heartbeats.remove(&(quantum, id)).unwrap_or_default();
+            heartbeats.retain(|heartbeat| !self.links.cut_to_node(heartbeat.server, id));
+            heartbeats.sort_by_key(Report::order);
+            if self.statuses.is_running(id) {
+                node.merge_announcements(&name_service::announced(self.setup, quantum));
+                for heartbeat in &heartbeats {
+                    node.merge(heartbeat);
                 }
             }
         }
     }
 
-    /// Nodes handle each other's messages, then those whose round is due begin an exchange.
+    /// Delivers the gossip messages that have arrived, then starts the gossip rounds that are due.
     fn gossip(&mut self, quantum: u64) {
         let setup = self.setup;
         let Some(config) = &setup.gossip else { return };
@@ -299,49 +315,51 @@ impl Reference<'_> {
             let Payload::Gossip(message) = message else {
                 continue;
             };
-            if self.roster.is_up(id) && !self.links.cut_between(from, id) {
+            if self.statuses.is_up(id) && !self.links.cut_between(from, id) {
                 let Node {
-                    sharing,
+                    gossip,
                     view,
                     index,
                     ..
                 } = &mut self.nodes[id as usize];
-                let response = sharing.receive(config, view, from, &message, |server, state| {
+                let response = gossip.receive(config, view, from, &message, |server, state| {
                     index.on_report(server, state);
                 });
                 if let Some(response) = response {
-                    self.send(quantum, id, from, response);
+                    self.send_gossip(quantum, id, from, response);
                 }
             }
         }
         for id in 0..setup.nodes {
             let Node {
-                sharing,
+                gossip,
                 view,
                 cluster,
                 ..
             } = &mut self.nodes[id as usize];
-            if sharing.rounds.due == Some(quantum) {
-                let peers = draw_peers(setup, config, id, cluster, sharing);
-                let open = |&peer: &u32| sharing.open(config, peer, &view.versions);
+            if gossip.rounds.due == Some(quantum) {
+                let peers = draw_peers(setup, config, id, cluster, gossip);
+                let open = |&peer: &u32| gossip.open(config, peer, &view.versions);
                 let opened: Vec<Message> = peers.iter().map(open).collect();
-                sharing.rounds.advance(setup, config, quantum);
+                gossip.rounds.advance(setup, config, quantum);
                 for (peer, message) in peers.into_iter().zip(opened) {
-                    self.send(quantum, id, peer, message);
+                    self.send_gossip(quantum, id, peer, message);
                 }
             }
         }
     }
 
-    fn send(&mut self, quantum: u64, from: u32, to: u32, message: Message) {
+    fn send_gossip(&mut self, quantum: u64, from: u32, to: u32, message: Message) {
         let Some(config) = &self.setup.gossip else {
             return;
         };
-        let Node { outbox, meters, .. } = &mut self.nodes[from as usize];
+        let Node {
+            outbox, counters, ..
+        } = &mut self.nodes[from as usize];
         let postage = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
         outbox.send(
             self.setup,
-            meters,
+            counters,
             quantum,
             to,
             Payload::Gossip(message),
@@ -358,7 +376,7 @@ impl Reference<'_> {
         }
     }
 
-    /// Enters the latencies that the nodes have noted into the tables.
+    /// Moves the latencies that the nodes have buffered into the histograms.
     fn record_latencies(&mut self) {
         for node in &mut self.nodes {
             for (is_measured, latency_ns) in node.latencies_ns.drain(..) {
@@ -370,24 +388,27 @@ impl Reference<'_> {
         }
     }
 
+    /// Records the consistency, herding and time series samples that are due.
     fn observe(&mut self, quantum: u64, at_ns: Nanos) {
         self.record_latencies();
         let Self {
             setup,
-            roster,
+            statuses,
             nodes,
             servers,
             recorders,
             ..
         } = self;
-        let held = |node: usize, server: u32| {
+        let known_version = |node: usize, server: u32| {
             nodes[node]
                 .view
                 .held(ServerId(server))
-                .filter(|_| roster.is_running(node as u32))
+                .filter(|_| statuses.is_running(node as u32))
         };
         let newest = |server: u32| servers[server as usize].reported;
-        recorders.consistency.update(setup, quantum, newest, held);
+        recorders
+            .consistency
+            .update(setup, quantum, newest, known_version);
         if quantum == 0 || at_ns > setup.window_end_ns {
             return;
         }
@@ -396,8 +417,8 @@ impl Reference<'_> {
                 .iter_mut()
                 .map(|server| std::mem::take(&mut server.arrived))
                 .collect();
-            let (most, total) = (arrived.iter().max(), arrived.iter().sum::<u32>());
-            recorders.record_herding(setup, at_ns, *most.unwrap_or(&0), total.into());
+            let (busiest, total) = (arrived.iter().max(), arrived.iter().sum::<u32>());
+            recorders.record_herding(setup, at_ns, *busiest.unwrap_or(&0), total.into());
         }
         if quantum.is_multiple_of(setup.sample_quanta) || at_ns == setup.window_end_ns {
             let snapshots: Vec<Snapshot> = servers
@@ -407,13 +428,20 @@ impl Reference<'_> {
             let observed = nodes.iter().map(|node| NodeSample {
                 view: &node.view,
                 cluster: &node.cluster,
-                counters: &node.meters,
+                counters: &node.counters,
                 queued: node.waiting.len(),
             });
             let observed: Vec<_> = observed.collect();
-            recorders.sample(setup, quantum, &snapshots, &observed, roster, &self.recent);
+            recorders.sample(
+                setup,
+                quantum,
+                &snapshots,
+                &observed,
+                statuses,
+                &self.recent,
+            );
             if at_ns >= setup.window_start_ns {
-                recorders.consistency.watch(setup, quantum, held);
+                recorders.consistency.watch(setup, quantum, known_version);
             }
         }
     }
@@ -428,7 +456,7 @@ impl Reference<'_> {
         } = self;
         match event {
             Event::Completion { server, admission } => {
-                servers[server as usize].complete(admission, events, &mut self.meters);
+                servers[server as usize].complete(admission, events, &mut self.totals);
             }
             Event::Attempt { server, attempt } if links.cut_to_server(attempt.node, server) => {
                 self.cut_off += 1;
@@ -444,7 +472,7 @@ impl Reference<'_> {
             }
             Event::Check { server, check } if links.cut_to_server(check.node, server) => {}
             Event::Check { server, check } => servers[server as usize].check(check, events),
-            Event::CheckAnswer {
+            Event::CheckResponse {
                 server,
                 check,
                 status,
@@ -460,7 +488,7 @@ impl Reference<'_> {
                     return node.count_late_response(status, attempt.served_ns);
                 };
                 if links.cut_to_node(sent.server.0, attempt.node) {
-                    node.meters.answers_cut += 1;
+                    node.counters.answers_cut += 1;
                     return;
                 }
                 node.respond(attempt.request, &sent, status, events);
@@ -486,20 +514,25 @@ impl Reference<'_> {
                 nodes[node as usize].hedge(request, number, events);
             }
             Event::QueueTimeout { node, serial } => {
-                nodes[node as usize].end_wait(serial, events.now_ns);
+                nodes[node as usize].time_out_queued(serial, events.now_ns);
             }
             Event::Arrival { node, record } => self.arrive(node, record),
-            Event::Call { node, arrival } => self.place(node, &arrival),
-            Event::Called {
+            Event::Call { node, arrival } => self.route(node, &arrival),
+            Event::CallEnded {
                 caller: Session { number, earlier },
                 status,
             } => {
-                let meters = &mut self.meters;
-                servers[number as usize].called(u64::from(earlier) + 1, status, events, meters);
+                let totals = &mut self.totals;
+                servers[number as usize].on_call_ended(
+                    u64::from(earlier) + 1,
+                    status,
+                    events,
+                    totals,
+                );
             }
-            Event::HangUp { caller } => {
+            Event::CallerCanceled { caller } => {
                 for node in nodes {
-                    node.hang_up(caller, events);
+                    node.cancel_caller(caller, events);
                 }
             }
         }
@@ -511,30 +544,30 @@ impl Reference<'_> {
             traffic.feed(record);
         }
         let arrival = traffic.take();
-        self.place(id, &arrival);
+        self.route(id, &arrival);
         if record.is_none() {
-            self.plan_arrival(id);
+            self.schedule_arrival(id);
         }
     }
 
-    /// A request for a load balancer may go to another one.
-    fn place(&mut self, id: u32, arrival: &Arrival) {
+    /// Hands a request to node `id`, or to the node that it fails over to.
+    fn route(&mut self, id: u32, arrival: &Arrival) {
         let Self {
             events,
             nodes,
-            roster,
+            statuses,
             ..
         } = self;
         let request = Request::new(self.setup, arrival);
-        match roster.place(id, events.now_ns) {
+        match statuses.place(id, events.now_ns) {
             Destination::Here => nodes[id as usize].arrive(request, events),
             Destination::At(other) => nodes[other as usize].arrive(request, events),
-            Destination::Lost => nodes[id as usize].miss(&request, Outcome::Lost),
-            Destination::Nowhere => nodes[id as usize].miss(&request, Outcome::Rejected),
+            Destination::Lost => nodes[id as usize].end_unrouted(&request, Outcome::Lost),
+            Destination::Nowhere => nodes[id as usize].end_unrouted(&request, Outcome::Rejected),
         }
     }
 
-    fn plan_arrival(&mut self, node: u32) {
+    fn schedule_arrival(&mut self, node: u32) {
         let next_ns = self.nodes[node as usize].traffic.next_ns();
         if next_ns < Nanos::MAX {
             self.events
@@ -542,6 +575,7 @@ impl Reference<'_> {
         }
     }
 
+    /// Ends the run and assembles the fleet's result.
     fn finish(mut self, end_ns: Nanos) -> RunResult {
         self.record_latencies();
         let setup = self.setup;
@@ -554,7 +588,7 @@ impl Reference<'_> {
             quantum,
         };
         let is_attempt = |event: &&Event| matches!(event, Event::Attempt { .. });
-        let on_their_way = self.events.queue.values().filter(is_attempt).count() as u64;
+        let in_transit = self.events.queue.values().filter(is_attempt).count() as u64;
         let result = &mut self.recorders.result;
         (result.end_ns, result.cut_off) = (end_ns, self.cut_off);
         result.servers = self
@@ -569,8 +603,8 @@ impl Reference<'_> {
         collect::assemble(
             setup,
             self.recorders,
-            &self.meters.until(quantum),
-            on_their_way,
+            &self.totals.until(quantum),
+            in_transit,
         )
     }
 }

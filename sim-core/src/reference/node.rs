@@ -1,4 +1,4 @@
-//! A load balancer of the reference engine: what it knows, how it selects, who waits at it.
+//! A node (load balancer) of the reference engine: its view, server selection and request queue.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,38 +25,41 @@ use crate::node::name_service;
 use crate::node::peer_messages::PeerOutbox;
 use crate::node::requests::budget::Budget;
 use crate::node::requests::hedge_delay::HedgeDelay;
-use crate::node::roster::NodeStatuses;
 use crate::node::sessions::{LastServers, SessionNotes};
+use crate::node::statuses::NodeStatuses;
 use crate::node::traffic::Traffic;
 use crate::policy::view::{Candidates, Freshness, View};
 use crate::policy::{SelectionIndex, fallback, tie_step};
 
+/// The state of one load balancer.
 pub struct Node<'a> {
     pub setup: &'a Setup,
     pub id: u32,
     pub view: View,
     pub index: SelectionIndex,
+    /// Replaces `index` for the `lowest_latency` policy.
     scan: Option<LatencyScan>,
     pub rules: HealthRules,
-    pub sharing: GossipState,
+    pub gossip: GossipState,
     pub cluster: Cluster,
     pub outbox: PeerOutbox,
-    pub meters: NodeCounters,
-    /// Of requests that have ended, and whether each is measured.
+    pub counters: NodeCounters,
+    /// Latencies not yet in the histograms, each with whether the request is measured.
     pub latencies_ns: Vec<(bool, Nanos)>,
-    /// Requests that have ended: when [ns], whose, and how.
+    /// End time, session and outcome of the requests that ended during the current event.
     pub ended: Vec<(Nanos, Session, Outcome)>,
     kinds: KindCounters,
     pub traffic: Traffic,
     pub streams: NodeStreams,
-    /// Requests with an attempt, by the number of their first one.
+    /// Requests in flight, keyed by request ID, which is the number of the first attempt.
     pub requests: BTreeMap<u32, Request>,
-    /// Requests without a server, each with a serial number.
+    /// Requests waiting for a server or a connection, each with a serial number.
     pub waiting: VecDeque<(u32, Request)>,
-    waited: u32,
+    next_serial: u32,
+    /// Number of attempts sent, which is also the number of the next attempt.
     pub attempts: u32,
     pub sessions: Option<Box<SessionNotes>>,
-    /// What clients know.
+    /// The server that each client's cookie names.
     pub cookies: LastServers,
     pub retry_budget: Budget,
     pub hedge_budget: Budget,
@@ -64,14 +67,14 @@ pub struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn new(setup: &'a Setup, arrivals: &Arrivals, id: NodeId, roster: &NodeStatuses) -> Self {
+    pub fn new(setup: &'a Setup, arrivals: &Arrivals, id: NodeId, statuses: &NodeStatuses) -> Self {
         let mut streams = NodeStreams::new(setup, id);
-        let (index, scan) = selection(setup, id, &mut streams.policy);
+        let (index, scan) = new_policy_state(setup, id, &mut streams.policy);
         let mut rules = HealthRules::new(setup, id);
-        rules.is_running = roster.is_running(id.0);
-        let mut sharing = GossipState::new(setup, id);
-        if !roster.is_up(id.0) {
-            sharing.pause();
+        rules.is_running = statuses.is_running(id.0);
+        let mut gossip = GossipState::new(setup, id);
+        if !statuses.is_up(id.0) {
+            gossip.pause();
         }
         let hedge = setup.workload.attempts.hedge.as_ref();
         Self {
@@ -81,10 +84,10 @@ impl<'a> Node<'a> {
             index,
             scan,
             rules,
-            sharing,
-            cluster: Cluster::new(setup, id, roster),
+            gossip,
+            cluster: Cluster::new(setup, id, statuses),
             outbox: PeerOutbox::new(setup, id),
-            meters: NodeCounters::default(),
+            counters: NodeCounters::default(),
             latencies_ns: Vec::new(),
             ended: Vec::new(),
             kinds: KindCounters::default(),
@@ -92,7 +95,7 @@ impl<'a> Node<'a> {
             streams,
             requests: BTreeMap::new(),
             waiting: VecDeque::new(),
-            waited: 0,
+            next_serial: 0,
             attempts: 0,
             sessions: SessionNotes::new(setup),
             cookies: LastServers::default(),
@@ -102,7 +105,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Stops with everything in flight.
+    /// Stops the node. All of its requests are lost.
     pub fn stop(&mut self, now: &Now<'_>) {
         let waiting = std::mem::take(&mut self.waiting)
             .into_iter()
@@ -111,7 +114,7 @@ impl<'a> Node<'a> {
             .into_values()
             .chain(waiting)
         {
-            self.close(
+            self.record_end(
                 &request,
                 Outcome::Lost,
                 now.quantum * self.setup.ticks.quantum_ns,
@@ -124,19 +127,21 @@ impl<'a> Node<'a> {
         self.hedge_budget.reset();
         self.hedge_delay.iter_mut().for_each(HedgeDelay::reset);
         self.rules.stop(now, &self.view);
-        self.sharing.pause();
+        self.gossip.pause();
     }
 
-    /// Starts again and knows no server.
+    /// Restarts the node with an empty view, which service discovery then fills.
     pub fn start(&mut self, starts: u32, quantum: u64) {
         let setup = self.setup;
         self.rules.start(quantum);
         self.view = View::empty(setup, setup.policy.corrects_own_sends());
-        (self.index, self.scan) = selection(setup, NodeId(self.id), &mut self.streams.policy);
-        self.learn(&name_service::known(setup, quantum));
-        self.sharing.reset(setup, starts, quantum);
+        (self.index, self.scan) =
+            new_policy_state(setup, NodeId(self.id), &mut self.streams.policy);
+        self.merge_announcements(&name_service::known(setup, quantum));
+        self.gossip.reset(setup, starts, quantum);
     }
 
+    /// Returns true if the request arrived in the measurement window.
     pub fn is_measured(&self, request: &Request) -> bool {
         self.setup.window().contains(&request.arrived_ns)
     }
@@ -148,34 +153,36 @@ impl<'a> Node<'a> {
         Freshness::new(&self.setup.ticks, at_ns, self.setup.silence_ns)
     }
 
+    /// Prepares the view for the heartbeats of this control step.
     pub fn listen(&mut self, at_ns: Nanos) {
         let freshness = Freshness::new(&self.setup.ticks, at_ns, self.setup.silence_ns);
         self.view.listen(freshness.oldest_live(at_ns));
     }
 
-    /// What the name service tells.
-    pub fn learn(&mut self, reports: &[Report]) {
-        for report in reports {
-            if self.view.merge(report) {
+    /// Merges announcements from service discovery into the view.
+    pub fn merge_announcements(&mut self, announcements: &[Report]) {
+        for announcement in announcements {
+            if self.view.merge(announcement) {
                 let server = ServerId(report.server);
                 self.index.on_report(server, &self.view.states[server]);
             }
         }
     }
 
-    pub fn merge(&mut self, report: &Report) {
-        self.meters.reports += 1;
-        if self.view.merge(report) {
-            let server = ServerId(report.server);
+    /// Merges a heartbeat into the view, and logs it for gossip if it is new.
+    pub fn merge(&mut self, heartbeat: &Report) {
+        self.counters.reports += 1;
+        if self.view.merge(heartbeat) {
+            let server = ServerId(heartbeat.server);
             self.index.on_report(server, &self.view.states[server]);
             if self.setup.gossip.is_some() {
-                self.sharing.log.push(report, None, &self.view.versions);
+                self.gossip.log.push(heartbeat, None, &self.view.versions);
             }
         }
     }
 
-    /// Applies the health rules, due or not.
-    pub fn judge(&mut self, now: &Now<'_>, events: &mut Events) {
+    /// Applies the health rules. Unlike the real engine, this runs in every quantum.
+    pub fn apply_health_rules(&mut self, now: &Now<'_>, events: &mut Events) {
         let rules = &mut self.rules;
         rules.apply(now, &mut self.view);
         for (arrival_ns, message) in rules
@@ -203,11 +210,11 @@ impl<'a> Node<'a> {
             rules
                 .forgotten
                 .drain(..)
-                .for_each(|server| self.sharing.forget(server));
+                .for_each(|server| self.gossip.forget(server));
         }
     }
 
-    /// The server that keeps the session, or else the one that the policy selects.
+    /// Returns the session's sticky server if it has one, and otherwise the policy's selection.
     pub fn choose(
         &mut self,
         at_ns: Nanos,
@@ -215,11 +222,16 @@ impl<'a> Node<'a> {
         session: Session,
         avoid: Option<ServerId>,
     ) -> Option<ServerId> {
-        self.keeper(at_ns, session, avoid)
+        self.sticky_server(at_ns, session, avoid)
             .or_else(|| self.select(at_ns, key, avoid))
     }
 
-    fn keeper(&self, at_ns: Nanos, session: Session, avoid: Option<ServerId>) -> Option<ServerId> {
+    fn sticky_server(
+        &self,
+        at_ns: Nanos,
+        session: Session,
+        avoid: Option<ServerId>,
+    ) -> Option<ServerId> {
         let candidates = Candidates::new(&self.view, &self.freshness(at_ns), at_ns, avoid);
         self.sessions
             .as_ref()?
@@ -240,7 +252,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The server for a new request: a recovering one only for a part of them; or the fallback one.
+    /// Selects the server for a first attempt, applying slow start and the `least_bad` fallback.
     fn choose_first(&mut self, at_ns: Nanos, key: u64) -> Option<ServerId> {
         let Some(server) = self.select(at_ns, key, None) else {
             if self.setup.health.on_no_server != OnNoServer::LeastBad {
@@ -249,24 +261,24 @@ impl<'a> Node<'a> {
             let freshness = self.freshness(at_ns);
             let candidates = Candidates::new(&self.view, &freshness, at_ns, None);
             let server = fallback::choose(&self.view, &candidates, &mut self.streams.policy);
-            self.meters.least_bad += u64::from(server.is_some());
+            self.counters.least_bad += u64::from(server.is_some());
             return server;
         };
-        let warming = self
+        let slow_start = self
             .rules
             .warming
             .as_mut()
             .filter(|_| !self.setup.policy.scales_weights());
-        if warming.is_none_or(|warming| warming.stands(server, at_ns)) {
+        if slow_start.is_none_or(|slow_start| slow_start.stands(server, at_ns)) {
             return Some(server);
         }
         self.select(at_ns, key, Some(server)).or(Some(server))
     }
 
-    /// Counts the end of a request, and how long its client waited.
-    pub fn close(&mut self, request: &Request, outcome: Outcome, at_ns: Nanos) {
+    /// Records the outcome and latency of a request.
+    pub fn record_end(&mut self, request: &Request, outcome: Outcome, at_ns: Nanos) {
         let is_measured = self.is_measured(request);
-        self.meters.end(is_measured, outcome);
+        self.counters.end(is_measured, outcome);
         self.ended.push((at_ns, request.session, outcome));
         self.kinds.record(
             self.setup,
@@ -276,47 +288,49 @@ impl<'a> Node<'a> {
         );
         if outcome.has_latency() {
             let latency_ns = at_ns - request.arrived_ns;
-            self.meters.latency_sum_ns[usize::from(is_measured)] += u128::from(latency_ns);
+            self.counters.latency_sum_ns[usize::from(is_measured)] += u128::from(latency_ns);
             self.latencies_ns.push((is_measured, latency_ns));
         }
     }
 
-    /// A request that no node takes ends at once.
-    pub fn miss(&mut self, request: &Request, outcome: Outcome) {
+    /// Records a request that reached no node and therefore ends immediately.
+    pub fn end_unrouted(&mut self, request: &Request, outcome: Outcome) {
         let is_measured = self.is_measured(request);
-        self.meters.counts[usize::from(is_measured)].arrived += 1;
-        self.close(request, outcome, request.arrived_ns);
+        self.counters.counts[usize::from(is_measured)].arrived += 1;
+        self.record_end(request, outcome, request.arrived_ns);
     }
 
+    /// Handles a new request by sending, queueing or rejecting it.
     pub fn arrive(&mut self, mut request: Request, events: &mut Events) {
         let (setup, at_ns) = (self.setup, events.now_ns);
         let is_measured = self.is_measured(&request);
-        self.meters.counts[usize::from(is_measured)].arrived += 1;
+        self.counters.counts[usize::from(is_measured)].arrived += 1;
         self.retry_budget.earn();
         self.hedge_budget.earn();
         let number = setup.workload.sessions.map(|_| request.session.number);
         let connections = self.rules.connections.as_mut();
-        request.connection = connections.map_or(0, |all| all.draw(setup, number, at_ns));
+        request.connection = connections.map_or(0, |pool| pool.draw(setup, number, at_ns));
         let connected = self.rules.connected(request.connection, at_ns);
-        let under_way = self.requests.len() + self.waiting.len();
+        let in_flight = self.requests.len() + self.waiting.len();
         if setup
             .health
             .most_under_way()
-            .is_some_and(|most| under_way >= most)
+            .is_some_and(|limit| in_flight >= limit)
         {
-            self.meters.over_limit += 1;
-            return self.close(&request, Outcome::Rejected, at_ns);
+            self.counters.over_limit += 1;
+            return self.record_end(&request, Outcome::Rejected, at_ns);
         }
-        if setup.health.has_no_connection(under_way) {
+        if setup.health.has_no_connection(in_flight) {
             return self.wait(request, events);
         }
-        if let Some(server) = connected.or_else(|| self.keeper(at_ns, request.session, None)) {
-            return self.open(request, server, events);
+        if let Some(server) = connected.or_else(|| self.sticky_server(at_ns, request.session, None))
+        {
+            return self.start_request(request, server, events);
         }
         if self.waiting.is_empty()
             && let Some(server) = self.choose_first(at_ns, request.key)
         {
-            return self.open(request, server, events);
+            return self.start_request(request, server, events);
         }
         match setup.health.on_no_server {
             OnNoServer::Queue {
@@ -328,13 +342,13 @@ impl<'a> Node<'a> {
             {
                 self.wait(request, events);
             }
-            _ => self.close(&request, Outcome::Rejected, at_ns),
+            _ => self.record_end(&request, Outcome::Rejected, at_ns),
         }
     }
 
     fn wait(&mut self, request: Request, events: &mut Events) {
-        let serial = self.waited;
-        self.waited += 1;
+        let serial = self.next_serial;
+        self.next_serial += 1;
         self.waiting.push_back((serial, request));
         self.rules.track.detection.queued += 1;
         let at_ns = events.now_ns.saturating_add(wait_limit(self.setup).0);
@@ -347,45 +361,45 @@ impl<'a> Node<'a> {
         );
     }
 
-    /// A request has waited too long for a server, unless it has been sent since.
-    pub fn end_wait(&mut self, serial: u32, at_ns: Nanos) {
-        let place = self
+    /// Ends a request that has been queued for too long. Does nothing if it has left the queue.
+    pub fn time_out_queued(&mut self, serial: u32, at_ns: Nanos) {
+        let position = self
             .waiting
             .iter()
             .position(|&(waiting, _)| waiting == serial);
-        if let Some((_, request)) = place.and_then(|place| self.waiting.remove(place)) {
-            self.close(&request, wait_limit(self.setup).1, at_ns);
+        if let Some((_, request)) = position.and_then(|position| self.waiting.remove(position)) {
+            self.record_end(&request, wait_limit(self.setup).1, at_ns);
         }
     }
 
-    /// A server in front no longer waits for the answer.
-    pub fn hang_up(&mut self, caller: Session, events: &mut Events) {
+    /// Ends the request of a calling server that no longer waits for the response.
+    pub fn cancel_caller(&mut self, caller: Session, events: &mut Events) {
         let mut requests = self.requests.iter();
-        if let Some((&name, _)) = requests.find(|(_, request)| request.session == caller) {
-            self.time_out(name, false, events);
+        if let Some((&request_id, _)) = requests.find(|(_, request)| request.session == caller) {
+            self.time_out(request_id, false, events);
         }
-        let place = self
+        let position = self
             .waiting
             .iter()
             .position(|(_, request)| request.session == caller);
-        if let Some((_, request)) = place.and_then(|place| self.waiting.remove(place)) {
-            self.close(&request, Outcome::TimedOut, events.now_ns);
+        if let Some((_, request)) = position.and_then(|position| self.waiting.remove(position)) {
+            self.record_end(&request, Outcome::TimedOut, events.now_ns);
         }
     }
 
-    /// Sends waiting requests, in order, while the policy finds a server with room.
+    /// Sends queued requests in order, as long as the policy selects servers with free capacity.
     pub fn serve_waiting(&mut self, events: &mut Events) {
         let (health, at_ns) = (&self.setup.health, events.now_ns);
-        // These wait only for a connection.
+        // Without `on_no_server.queue`, queued requests are waiting only for a connection.
         while !matches!(health.on_no_server, OnNoServer::Queue { .. })
             && !health.has_no_connection(self.requests.len())
             && let Some((_, request)) = self.waiting.pop_front()
         {
             let connected = self.rules.connected(request.connection, at_ns);
-            let bound = connected.or_else(|| self.keeper(at_ns, request.session, None));
+            let bound = connected.or_else(|| self.sticky_server(at_ns, request.session, None));
             match bound.or_else(|| self.choose_first(at_ns, request.key)) {
-                Some(server) => self.open(request, server, events),
-                None => self.close(&request, Outcome::Rejected, at_ns),
+                Some(server) => self.start_request(request, server, events),
+                None => self.record_end(&request, Outcome::Rejected, at_ns),
             }
         }
         let mut misses = 0;
@@ -398,25 +412,26 @@ impl<'a> Node<'a> {
                 .or_else(|| self.choose(events.now_ns, request.key, request.session, None))
         {
             let state = &self.view.states[server];
-            let room = u32::from(state.capacity).saturating_sub(self.view.load(state));
-            if room == 0 {
+            let free_slots = u32::from(state.capacity).saturating_sub(self.view.load(state));
+            if free_slots == 0 {
                 misses += 1;
                 continue;
             }
             self.waiting.pop_front();
-            self.open(request, server, events);
+            self.start_request(request, server, events);
             if let Some(pacing) = &mut self.rules.pacing {
-                pacing.send(server, room, &mut self.view);
+                pacing.send(server, free_slots, &mut self.view);
             }
         }
     }
 
+    /// Adds the node's counters and unfinished requests to `result`.
     pub fn finish(&mut self, now: &Now<'_>, result: &mut RunResult) {
         let waiting = self.waiting.iter().map(|(_, request)| request);
-        let left = self.requests.values().chain(waiting);
+        let unfinished = self.requests.values().chain(waiting);
         for Request {
             arrived_ns, demand, ..
-        } in left.clone()
+        } in unfinished.clone()
         {
             self.kinds.record(
                 self.setup,
@@ -426,13 +441,19 @@ impl<'a> Node<'a> {
             );
         }
         self.kinds.add_to(result);
-        let left = left.map(|request| request.arrived_ns);
+        let unfinished = unfinished.map(|request| request.arrived_ns);
         let detection = self.rules.finish(now, &self.view);
-        collect::add_node(now.setup, result, self.meters.clone(), detection, left);
+        collect::add_node(
+            now.setup,
+            result,
+            self.counters.clone(),
+            detection,
+            unfinished,
+        );
     }
 }
 
-/// How long a request may wait for a server [ns], and how it ends then.
+/// Returns how long a request may be queued at a node, and its outcome if that time runs out.
 fn wait_limit(setup: &Setup) -> (Nanos, Outcome) {
     let client = (
         setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX),
@@ -446,8 +467,8 @@ fn wait_limit(setup: &Setup) -> (Nanos, Outcome) {
     }
 }
 
-/// The policy; `lowest_latency` looks at every server instead of using its index.
-fn selection(
+/// Creates the policy state, plus a linear scan that replaces it for `lowest_latency`.
+fn new_policy_state(
     setup: &Setup,
     id: NodeId,
     stream: &mut Stream,
@@ -456,11 +477,11 @@ fn selection(
         PolicyConfig::LowestLatency(config) if setup.sets.is_none() => config.clone(),
         _ => return (SelectionIndex::new(setup, id, stream), None),
     };
-    let mut first = stream.clone();
+    let mut stream_copy = stream.clone();
     let index = SelectionIndex::new(setup, id, stream);
     let rank = |_| {
         if config.ties == LatencyTies::Random {
-            tie_step(&mut first)
+            tie_step(&mut stream_copy)
         } else {
             0
         }
@@ -476,7 +497,7 @@ fn selection(
     )
 }
 
-/// The server with the lowest latency; of several, the one that was chosen the longest ago.
+/// `lowest_latency` as a linear scan. Ties go to the server that was selected least recently.
 struct LatencyScan {
     config: LowestLatencyConfig,
     ranks: Vec<u64>,

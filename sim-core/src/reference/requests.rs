@@ -1,4 +1,4 @@
-//! What a load balancer of the reference engine does for a request: attempts, retries, hedges, timeouts.
+//! Request handling in a node of the reference engine: attempts, retries, hedges and timeouts.
 
 use super::node::Node;
 use super::server::Attempt;
@@ -17,6 +17,7 @@ use crate::node::sessions::Visit;
 use crate::node::traffic::Arrival;
 use crate::policy::view::barred::Reasons;
 
+/// A client request, from its arrival at a node until it ends.
 #[derive(Clone, Default)]
 pub struct Request {
     pub arrived_ns: Nanos,
@@ -25,17 +26,17 @@ pub struct Request {
     pub session: Session,
     pub connection: u32,
     retries: u32,
-    /// Waits for a retry that is bound to this server, which counts it meanwhile.
+    /// The server that a pending retry is bound to. It counts toward that server's load meanwhile.
     held_by: Option<ServerId>,
-    /// How the last failed attempt ended, and where.
+    /// Kind and server of the most recent failed attempt.
     last_failure: Option<(FailureKind, ServerId)>,
-    /// Oldest first.
-    sent: Vec<Sent>,
+    /// All attempts of the request, oldest first.
+    sent: Vec<SentAttempt>,
 }
 
-/// An attempt as the node knows it.
+/// A node's record of an attempt that it has sent.
 #[derive(Clone, Copy)]
-pub struct Sent {
+pub struct SentAttempt {
     number: u32,
     pub server: ServerId,
     at_ns: Nanos,
@@ -66,47 +67,48 @@ impl Request {
         }
     }
 
-    fn newest_awaited(&self) -> Option<Sent> {
+    fn newest_awaited(&self) -> Option<SentAttempt> {
         self.sent.iter().rev().find(|sent| sent.is_awaited).copied()
     }
 }
 
 impl Node<'_> {
-    fn request(&mut self, name: u32) -> &mut Request {
+    fn request(&mut self, request_id: u32) -> &mut Request {
         self.requests
-            .get_mut(&name)
+            .get_mut(&request_id)
             .expect("the request is in flight")
     }
 
     /// Sends the first attempt of a request.
-    pub fn open(&mut self, request: Request, server: ServerId, events: &mut Events) {
-        let name = self.attempts;
+    pub fn start_request(&mut self, request: Request, server: ServerId, events: &mut Events) {
+        let request_id = self.attempts;
         if let Some(timeout_ns) = self.setup.workload.attempts.deadline_ns() {
             let timeout = Event::RequestTimeout {
                 node: self.id,
-                request: name,
+                request: request_id,
             };
             events.add(request.arrived_ns + timeout_ns, timeout);
         }
-        self.requests.insert(name, request);
-        self.dispatch(name, server, false, events);
+        self.requests.insert(request_id, request);
+        self.dispatch(request_id, server, false, events);
     }
 
-    fn dispatch(&mut self, name: u32, server: ServerId, is_hedge: bool, events: &mut Events) {
+    /// Sends an attempt, and schedules its timeout and the next hedge.
+    fn dispatch(&mut self, request_id: u32, server: ServerId, is_hedge: bool, events: &mut Events) {
         let (node, number, at_ns) = (self.id, self.attempts, events.now_ns);
         let setup = self.setup;
-        let rules = &setup.workload.attempts.retries;
+        let retry_config = &setup.workload.attempts.retries;
         self.attempts += 1;
-        self.meters.dispatched += 1;
-        self.meters.crossed += u64::from(setup.crosses(node, server.0));
+        self.counters.dispatched += 1;
+        self.counters.crossed += u64::from(setup.crosses(node, server.0));
         self.view.states[server].own += 1;
         self.index.on_send(server, &self.view.states[server], at_ns);
         self.rules.sent(server, at_ns, &mut self.view);
-        let connection = Some(self.request(name).connection).filter(|_| !is_hedge);
+        let connection = Some(self.request(request_id).connection).filter(|_| !is_hedge);
         let opens = self
             .rules
-            .connect(setup, connection, server, at_ns, &mut self.meters);
-        let session = self.request(name).session;
+            .connect(setup, connection, server, at_ns, &mut self.counters);
+        let session = self.request(request_id).session;
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
             sessions.send(
                 setup,
@@ -117,9 +119,9 @@ impl Node<'_> {
                 },
             );
         }
-        let request = self.request(name);
+        let request = self.request(request_id);
         let demand = setup.sent_demand((request.demand, None), request.sent.len(), server, opens);
-        request.sent.push(Sent {
+        request.sent.push(SentAttempt {
             number,
             server,
             at_ns,
@@ -129,7 +131,7 @@ impl Node<'_> {
         let hedges = request.sent.iter().filter(|sent| sent.is_hedge).count();
         let attempt = Attempt {
             node,
-            request: name,
+            request: request_id,
             number,
             demand,
             ..Attempt::default()
@@ -142,12 +144,12 @@ impl Node<'_> {
                 attempt,
             },
         );
-        if let Some(timeout_ns) = rules.attempt_timeout_ns {
+        if let Some(timeout_ns) = retry_config.attempt_timeout_ns {
             events.add_after(
                 timeout_ns,
                 Event::AttemptTimeout {
                     node,
-                    request: name,
+                    request: request_id,
                     number,
                 },
             );
@@ -165,34 +167,41 @@ impl Node<'_> {
                 delay_ns,
                 Event::Hedge {
                     node,
-                    request: name,
+                    request: request_id,
                     number,
                 },
             );
         }
     }
 
-    /// An attempt whose response is awaited.
-    pub fn awaited(&self, name: u32, number: u32) -> Option<Sent> {
-        let mut sent = self.requests.get(&name)?.sent.iter();
+    /// Returns the attempt if the node is still waiting for its response.
+    pub fn awaited(&self, request_id: u32, number: u32) -> Option<SentAttempt> {
+        let mut sent = self.requests.get(&request_id)?.sent.iter();
         sent.find(|sent| sent.number == number && sent.is_awaited)
             .copied()
     }
 
+    /// Counts a successful response to an abandoned attempt as wasted work.
     pub fn count_late_response(&mut self, status: Status, served_ns: Nanos) {
         if status == Status::Ok && self.setup.has_active_clients {
-            self.meters.efforts.unawaited += 1;
-            self.meters.efforts.wasted_ns += u128::from(served_ns);
+            self.counters.efforts.unawaited += 1;
+            self.counters.efforts.wasted_ns += u128::from(served_ns);
         }
     }
 
-    /// Handles an awaited response.
-    pub fn respond(&mut self, name: u32, sent: &Sent, status: Status, events: &mut Events) {
+    /// Handles the response to an attempt that the node is waiting for.
+    pub fn respond(
+        &mut self,
+        request_id: u32,
+        sent: &SentAttempt,
+        status: Status,
+        events: &mut Events,
+    ) {
         let at_ns = events.now_ns;
         self.rules
             .response(sent.at_ns, sent.server, at_ns, Some(status), &mut self.view);
-        self.release(name, sent, Some(status), at_ns);
-        let session = self.request(name).session;
+        self.release(request_id, sent, Some(status), at_ns);
+        let session = self.request(request_id).session;
         if let (Some(sessions), Status::Ok | Status::Failed) = (&mut self.sessions, status) {
             sessions.answered.push(Visit {
                 at_ns,
@@ -208,17 +217,17 @@ impl Node<'_> {
             Status::Refused => FailureKind::Refused,
             Status::Lost => FailureKind::Lost,
             Status::Failed => FailureKind::Failed,
-            Status::TimedOut => unreachable!("no response says so"),
+            Status::TimedOut => unreachable!("servers never respond with a timeout"),
             Status::Ok => {
-                let request = &self.requests[&name];
+                let request = &self.requests[&request_id];
                 if self.is_measured(request) {
                     let queued_ns = request.sent[0].at_ns - request.arrived_ns;
-                    self.meters.queued_ns += u128::from(queued_ns);
+                    self.counters.queued_ns += u128::from(queued_ns);
                 }
-                self.meters.efforts.hedges_won += u64::from(sent.is_hedge);
-                while let Some(other) = self.requests[&name].newest_awaited() {
+                self.counters.efforts.hedges_won += u64::from(sent.is_hedge);
+                while let Some(other) = self.requests[&request_id].newest_awaited() {
                     self.rules.abandon(other.server, other.at_ns);
-                    self.release(name, &other, None, at_ns);
+                    self.release(request_id, &other, None, at_ns);
                     if self
                         .setup
                         .workload
@@ -230,28 +239,34 @@ impl Node<'_> {
                         self.cancel(&other, events);
                     }
                 }
-                return self.end(name, Outcome::Ok, at_ns);
+                return self.end(request_id, Outcome::Ok, at_ns);
             }
         };
-        self.fail(name, sent, kind, events);
+        self.fail(request_id, sent, kind, events);
     }
 
-    /// An attempt has failed: retries, ends the request, or waits for its other attempts.
-    fn fail(&mut self, name: u32, sent: &Sent, kind: FailureKind, events: &mut Events) {
+    /// Handles a failed attempt by retrying, ending the request, or waiting for its other attempts.
+    fn fail(
+        &mut self,
+        request_id: u32,
+        sent: &SentAttempt,
+        kind: FailureKind,
+        events: &mut Events,
+    ) {
         let (setup, at_ns) = (self.setup, events.now_ns);
-        let rules = &setup.workload.attempts.retries;
-        let is_retried = rules.on.contains(&kind);
+        let retry_config = &setup.workload.attempts.retries;
+        let is_retried = retry_config.on.contains(&kind);
         let outcome = kind.outcome();
-        let request = self.request(name);
+        let request = self.request(request_id);
         request.last_failure = Some((kind, sent.server));
         if request.newest_awaited().is_some() {
             return;
         }
         let (retries, arrived_ns) = (request.retries, request.arrived_ns);
         if !is_retried || retries >= setup.workload.attempts.retries.max {
-            return self.end(name, outcome, at_ns);
+            return self.end(request_id, outcome, at_ns);
         }
-        let backoff = rules.backoff.as_ref();
+        let backoff = retry_config.backoff.as_ref();
         let wait_ns = backoff.map_or(0, |b| b.wait_ns(retries, &mut self.streams.backoff));
         let deadline_ns = setup
             .workload
@@ -259,38 +274,43 @@ impl Node<'_> {
             .deadline_ns()
             .map_or(Nanos::MAX, |ns| arrived_ns + ns);
         if wait_ns > 0 && at_ns.saturating_add(wait_ns) >= deadline_ns {
-            return self.end(name, outcome, at_ns);
+            return self.end(request_id, outcome, at_ns);
         }
-        if self.has_too_many_retries(name) || !self.retry_budget.spend() {
-            self.meters.retries_denied += 1;
-            return self.end(name, outcome, at_ns);
+        if self.has_too_many_retries(request_id) || !self.retry_budget.spend() {
+            self.counters.retries_denied += 1;
+            return self.end(request_id, outcome, at_ns);
         }
-        self.request(name).retries += 1;
+        self.request(request_id).retries += 1;
         if wait_ns == 0 {
-            self.retry(name, events);
+            self.retry(request_id, events);
         } else {
             events.add_after(
                 wait_ns,
                 Event::Retry {
                     node: self.id,
-                    request: name,
+                    request: request_id,
                 },
             );
-            if rules.avoid == Avoid::Others {
-                self.request(name).held_by = Some(sent.server);
+            if retry_config.avoid == Avoid::Others {
+                self.request(request_id).held_by = Some(sent.server);
                 self.index
                     .on_report(sent.server, &self.view.hold(sent.server, true));
             }
         }
     }
 
-    fn end_hold(&mut self, name: u32) {
-        if let Some(server) = self.requests.get_mut(&name).and_then(|r| r.held_by.take()) {
+    /// Releases the server that a pending retry is bound to, if any.
+    fn end_hold(&mut self, request_id: u32) {
+        if let Some(server) = self
+            .requests
+            .get_mut(&request_id)
+            .and_then(|r| r.held_by.take())
+        {
             self.index.on_report(server, &self.view.hold(server, false));
         }
     }
 
-    fn has_too_many_retries(&self, name: u32) -> bool {
+    fn has_too_many_retries(&self, request_id: u32) -> bool {
         let Some(RetryConcurrency { share_ppm, min }) =
             self.setup.workload.attempts.retries.concurrency
         else {
@@ -300,14 +320,14 @@ impl Node<'_> {
         let others = self
             .requests
             .iter()
-            .filter(|(other, r)| **other != name && r.retries > 0);
+            .filter(|(other, r)| **other != request_id && r.retries > 0);
         others.count() as u64 >= (u64::from(share_ppm) * in_flight / 1_000_000).max(min.into())
     }
 
-    /// A retry starts, unless the request has ended.
-    pub fn retry(&mut self, name: u32, events: &mut Events) {
-        self.end_hold(name);
-        let Some(request) = self.requests.get(&name) else {
+    /// Sends a retry. Does nothing if the request has ended.
+    pub fn retry(&mut self, request_id: u32, events: &mut Events) {
+        self.end_hold(request_id);
+        let Some(request) = self.requests.get(&request_id) else {
             return;
         };
         let (key, session, at_ns) = (request.key, request.session, events.now_ns);
@@ -322,7 +342,7 @@ impl Node<'_> {
                 session,
                 Some(last).filter(|_| self.setup.servers > 1),
             ),
-            Avoid::Tried => self.choose_untried(name, at_ns),
+            Avoid::Tried => self.choose_untried(request_id, at_ns),
             Avoid::Others => Some(last),
             Avoid::Redraw(draws) => {
                 let tried: Vec<ServerId> = request.sent.iter().map(|sent| sent.server).collect();
@@ -336,16 +356,16 @@ impl Node<'_> {
             }
         };
         let Some(server) = server else {
-            return self.end(name, kind.outcome(), at_ns);
+            return self.end(request_id, kind.outcome(), at_ns);
         };
-        self.meters.retried += 1;
-        self.meters.efforts.retried_for[kind as usize] += 1;
-        self.dispatch(name, server, false, events);
+        self.counters.retried += 1;
+        self.counters.efforts.retried_for[kind as usize] += 1;
+        self.dispatch(request_id, server, false, events);
     }
 
-    /// Hedges a request, if it still waits and the attempt that planned the hedge is its newest.
-    pub fn hedge(&mut self, name: u32, number: u32, events: &mut Events) {
-        let Some(request) = self.requests.get(&name) else {
+    /// Sends a hedge if the request is still waiting and `number` is its newest attempt.
+    pub fn hedge(&mut self, request_id: u32, number: u32, events: &mut Events) {
+        let Some(request) = self.requests.get(&request_id) else {
             return;
         };
         let is_newest = request
@@ -356,15 +376,15 @@ impl Node<'_> {
             return;
         }
         if !self.hedge_budget.spend() {
-            self.meters.efforts.hedges_denied += 1;
-        } else if let Some(server) = self.choose_untried(name, events.now_ns) {
-            self.meters.efforts.hedges += 1;
-            self.dispatch(name, server, true, events);
+            self.counters.efforts.hedges_denied += 1;
+        } else if let Some(server) = self.choose_untried(request_id, events.now_ns) {
+            self.counters.efforts.hedges += 1;
+            self.dispatch(request_id, server, true, events);
         }
     }
 
-    fn choose_untried(&mut self, name: u32, at_ns: Nanos) -> Option<ServerId> {
-        let request = &self.requests[&name];
+    fn choose_untried(&mut self, request_id: u32, at_ns: Nanos) -> Option<ServerId> {
+        let request = &self.requests[&request_id];
         let (key, session) = (request.key, request.session);
         let tried: Vec<ServerId> = request.sent.iter().map(|sent| sent.server).collect();
         for &server in &tried {
@@ -379,34 +399,38 @@ impl Node<'_> {
         chosen
     }
 
-    /// The request has taken too long, unless it has ended.
-    pub fn time_out(&mut self, name: u32, is_blamed: bool, events: &mut Events) {
-        self.end_hold(name);
-        while let Some(sent) = self.requests.get(&name).and_then(Request::newest_awaited) {
-            self.abandon(name, &sent, None, is_blamed, events);
+    /// Times out a request. Does nothing if it has ended.
+    pub fn time_out(&mut self, request_id: u32, is_blamed: bool, events: &mut Events) {
+        self.end_hold(request_id);
+        while let Some(sent) = self
+            .requests
+            .get(&request_id)
+            .and_then(Request::newest_awaited)
+        {
+            self.abandon(request_id, &sent, None, is_blamed, events);
         }
-        if self.requests.contains_key(&name) {
-            self.end(name, Outcome::TimedOut, events.now_ns);
+        if self.requests.contains_key(&request_id) {
+            self.end(request_id, Outcome::TimedOut, events.now_ns);
             self.serve_waiting(events);
         }
     }
 
-    /// The attempt has taken too long, unless it has ended or nobody has accepted its connection.
-    pub fn time_out_attempt(&mut self, name: u32, number: u32, events: &mut Events) {
-        if let Some(sent) = self.awaited(name, number)
+    /// Times out an attempt, unless it has ended or is still waiting for its connection.
+    pub fn time_out_attempt(&mut self, request_id: u32, number: u32, events: &mut Events) {
+        if let Some(sent) = self.awaited(request_id, number)
             && !self.setup.is_connecting(sent.server, sent.at_ns)
         {
-            self.abandon(name, &sent, Some(Status::TimedOut), true, events);
-            self.meters.efforts.attempts_timed_out += 1;
-            self.fail(name, &sent, FailureKind::TimedOut, events);
+            self.abandon(request_id, &sent, Some(Status::TimedOut), true, events);
+            self.counters.efforts.attempts_timed_out += 1;
+            self.fail(request_id, &sent, FailureKind::TimedOut, events);
             self.serve_waiting(events);
         }
     }
 
     fn abandon(
         &mut self,
-        name: u32,
-        sent: &Sent,
+        request_id: u32,
+        sent: &SentAttempt,
         status: Option<Status>,
         is_blamed: bool,
         events: &mut Events,
@@ -419,20 +443,20 @@ impl Node<'_> {
             blame,
             &mut self.view,
         );
-        let connection = self.request(name).connection;
+        let connection = self.request(request_id).connection;
         self.rules
             .connections
             .iter_mut()
-            .for_each(|all| all.give_up(connection, sent.at_ns));
-        self.release(name, sent, status, events.now_ns);
+            .for_each(|pool| pool.give_up(connection, sent.at_ns));
+        self.release(request_id, sent, status, events.now_ns);
         if self.setup.workload.attempts.cancel_on_timeout {
             self.cancel(sent, events);
         }
     }
 
-    fn cancel(&mut self, sent: &Sent, events: &mut Events) {
-        self.meters.efforts.cancels += 1;
-        let Sent {
+    fn cancel(&mut self, sent: &SentAttempt, events: &mut Events) {
+        self.counters.efforts.cancels += 1;
+        let SentAttempt {
             server: ServerId(server),
             number,
             ..
@@ -450,10 +474,17 @@ impl Node<'_> {
         );
     }
 
-    /// An attempt is no longer awaited.
-    fn release(&mut self, name: u32, sent: &Sent, status: Option<Status>, at_ns: Nanos) {
-        let mut all = self.request(name).sent.iter_mut();
-        all.find(|own| own.number == sent.number)
+    /// Marks an attempt as no longer in flight and reports its result to the policy.
+    fn release(
+        &mut self,
+        request_id: u32,
+        sent: &SentAttempt,
+        status: Option<Status>,
+        at_ns: Nanos,
+    ) {
+        let mut attempts = self.request(request_id).sent.iter_mut();
+        attempts
+            .find(|attempt| attempt.number == sent.number)
             .expect("it was sent")
             .is_awaited = false;
         if status.is_none_or(|status| matches!(status, Status::Ok | Status::TimedOut))
@@ -471,9 +502,9 @@ impl Node<'_> {
         self.index.on_response(sent.server, state, &response);
     }
 
-    fn end(&mut self, name: u32, outcome: Outcome, at_ns: Nanos) {
-        if let Some(request) = self.requests.remove(&name) {
-            self.close(&request, outcome, at_ns);
+    fn end(&mut self, request_id: u32, outcome: Outcome, at_ns: Nanos) {
+        if let Some(request) = self.requests.remove(&request_id) {
+            self.record_end(&request, outcome, at_ns);
         }
     }
 }

@@ -1,8 +1,9 @@
-//! A server of the reference engine: attempts in service, a first-in first-out queue, heartbeats.
+//! A server of the reference engine: attempts in service, a FIFO queue, health checks and
+//! heartbeats.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::calls::Calling;
+use super::calls::DependencyCalls;
 use super::events::{Event, Events};
 use crate::base::ids::ServerId;
 use crate::base::rng::{Purpose, RngExt, Stream};
@@ -16,18 +17,21 @@ use crate::server::connecting::Connecting;
 use crate::server::false_reports::{self, Misreport};
 use crate::server::{LatencyMean, Meters, Snapshot, fails_check, heartbeats, overlap_ns};
 
-/// An attempt, from the node to the server and back.
+/// An attempt on its way from a node to a server and back.
 #[derive(Clone, Copy, Default)]
 pub struct Attempt {
     pub node: u32,
+    /// Number of the request's first attempt.
     pub request: u32,
+    /// Sequence number of the attempt within its node.
     pub number: u32,
     pub demand: u64,
+    /// Position in the server's order of admission, starting at 1.
     pub admission: u64,
     pub arrived_ns: Nanos,
     pub started_ns: Nanos,
     pub response_delay_ns: Nanos,
-    /// Service inside the measurement window.
+    /// Time spent in service within the measurement window.
     pub served_ns: Nanos,
 }
 
@@ -39,37 +43,39 @@ pub struct Check {
     pub response_delay_ns: Nanos,
 }
 
+/// The state of one backend server.
 pub struct Server<'a> {
     pub setup: &'a Setup,
     pub id: ServerId,
     pub group: &'a GroupSetup,
     pub active: Vec<Attempt>,
     pub waiting: VecDeque<Attempt>,
-    pub calling: Calling,
-    /// Health checks that wait, each with the last admission before it.
+    pub dependency_calls: DependencyCalls,
+    /// Queued health checks, each with the admission number of the last attempt ahead of it.
     checks: Vec<(u64, Check)>,
-    /// Arrivals in the present heartbeat interval.
+    /// Number of arrivals in the current heartbeat interval.
     pub arrived: u32,
-    /// Not yet added, or removed.
+    /// True if the server has not been added yet or has been removed.
     is_absent: bool,
-    /// Crashed, and how.
+    /// How the server crashed, or `None` if it is running.
     down: Option<End>,
     connecting: Connecting,
     stage: Stage,
     slots: u32,
     slowdown: Option<Slowdown>,
-    /// Chance of an immediate error.
-    fail_share: f64,
+    /// Probability that an attempt fails immediately.
+    fail_probability: f64,
     passes_checks: bool,
     is_stopping: bool,
     fail_stream: Stream,
     response_stream: Stream,
     latency: LatencyMean,
-    /// Busy time of its slots since the run began, without the attempts in service.
+    /// Total busy time of all slots since the start of the run, excluding attempts still in
+    /// service.
     worked_ns: Nanos,
     pub result: ServerResult,
     heartbeat_stream: Stream,
-    /// The next heartbeat: its exact moment, and the quantum in which it is sent.
+    /// Exact due time of the next heartbeat, and the quantum in which it is sent.
     heartbeat_due: (Nanos, u64),
     /// Quantum of the newest heartbeat.
     pub reported: u32,
@@ -87,7 +93,7 @@ impl<'a> Server<'a> {
             group,
             active: Vec::new(),
             waiting: VecDeque::new(),
-            calling: Calling::default(),
+            dependency_calls: DependencyCalls::default(),
             checks: Vec::new(),
             arrived: 0,
             is_absent: id.0 >= setup.configured,
@@ -96,7 +102,7 @@ impl<'a> Server<'a> {
             stage: Stage::Serving,
             slots: group.capacity,
             slowdown: None,
-            fail_share: 0.0,
+            fail_probability: 0.0,
             passes_checks: false,
             is_stopping: false,
             fail_stream: setup.server_stream(Purpose::ServerFault, id),
@@ -118,11 +124,12 @@ impl<'a> Server<'a> {
         }
     }
 
+    /// Returns the number of attempts that occupy a slot or are queued.
     pub fn load(&self) -> u32 {
-        (self.in_slots() + self.waiting.len()) as u32
+        (self.occupied_slots() + self.waiting.len()) as u32
     }
 
-    /// Queues an attempt, or responds at once.
+    /// Queues an attempt, or fails it immediately.
     pub fn arrive(&mut self, mut attempt: Attempt, events: &mut Events) {
         let (setup, at_ns) = (self.setup, events.now_ns);
         self.arrived += 1;
@@ -143,8 +150,8 @@ impl<'a> Server<'a> {
             if !hangs {
                 events.respond(attempt, Status::Refused);
             }
-        } else if self.fail_share >= 1.0
-            || self.fail_share > 0.0 && self.fail_stream.random_bool(self.fail_share)
+        } else if self.fail_probability >= 1.0
+            || self.fail_probability > 0.0 && self.fail_stream.random_bool(self.fail_probability)
         {
             self.result.failed += 1;
             self.latency.observe(at_ns, 0.0);
@@ -162,61 +169,62 @@ impl<'a> Server<'a> {
         }
     }
 
+    /// Handles the arrival of a health check.
     pub fn check(&mut self, check: Check, events: &mut Events) {
         let checks = self.setup.health.health_checks.as_ref();
         let are_requests = checks.is_some_and(HealthChecks::are_requests);
         let is_accepted = self.down == Some(End::Hanging) && !self.is_absent;
         if is_accepted && checks.is_some_and(HealthChecks::only_connect) {
-            return self.answer_check(check, Status::Ok, events);
+            return self.respond_to_check(check, Status::Ok, events);
         }
         let status = if self.down.is_some() || self.is_absent {
             Status::Refused
         } else if !are_requests {
             Status::Ok
         } else if self.is_stopping
-            || !self.passes_checks && fails_check(self.fail_share, check.node, check.number)
+            || !self.passes_checks && fails_check(self.fail_probability, check.node, check.number)
         {
             Status::Failed
         } else if self.load() >= self.group.room_with(self.slots) {
             Status::Full
         } else {
             self.checks.push((self.result.admitted, check));
-            return self.answer_checks(events);
+            return self.respond_to_queued_checks(events);
         };
         if self.down.is_none_or(|end| end == End::Refusing) {
-            self.answer_check(check, status, events);
+            self.respond_to_check(check, status, events);
         }
     }
 
-    fn answer_check(&self, check: Check, status: Status, events: &mut Events) {
-        let answer = Event::CheckAnswer {
+    fn respond_to_check(&self, check: Check, status: Status, events: &mut Events) {
+        let response = Event::CheckResponse {
             server: self.id.0,
             check,
             status,
         };
-        events.add_after(check.response_delay_ns, answer);
+        events.add_after(check.response_delay_ns, response);
     }
 
-    /// Answers the checks that are ahead of all waiting attempts, if there is a free slot.
-    fn answer_checks(&mut self, events: &mut Events) {
+    /// Responds to the checks that are ahead of all queued attempts, if a slot is free.
+    fn respond_to_queued_checks(&mut self, events: &mut Events) {
         let first = self
             .waiting
             .front()
             .map_or(u64::MAX, |attempt| attempt.admission);
-        if self.in_slots() < self.slots as usize {
+        if self.occupied_slots() < self.slots as usize {
             let checks = std::mem::take(&mut self.checks).into_iter();
             let (ahead, others) = checks.partition(|&(before, _)| before < first);
             self.checks = others;
             for (_, check) in ahead {
-                self.answer_check(check, Status::Ok, events);
+                self.respond_to_check(check, Status::Ok, events);
             }
         }
     }
 
     /// Starts waiting attempts while there are free slots.
     fn start_waiting(&mut self, events: &mut Events) {
-        self.answer_checks(events);
-        while self.in_slots() < self.slots as usize
+        self.respond_to_queued_checks(events);
+        while self.occupied_slots() < self.slots as usize
             && let Some(attempt) = self.waiting.pop_front()
         {
             let Attempt {
@@ -237,17 +245,17 @@ impl<'a> Server<'a> {
                     admission,
                 },
             );
-            self.answer_checks(events);
+            self.respond_to_queued_checks(events);
         }
     }
 
-    /// Requests in service, and those that have done their own work and wait for a call.
-    fn in_slots(&self) -> usize {
-        self.active.len() + self.calling.callers.len()
+    /// Returns the number of occupied slots: attempts in service plus attempts blocked on calls.
+    fn occupied_slots(&self) -> usize {
+        self.active.len() + self.dependency_calls.callers.len()
     }
 
-    fn end_service(&mut self, at_ns: Nanos, place: usize) -> Attempt {
-        let attempt = self.active.remove(place);
+    fn end_service(&mut self, at_ns: Nanos, index: usize) -> Attempt {
+        let attempt = self.active.remove(index);
         let served_ns = overlap_ns(self.setup, attempt.started_ns, at_ns);
         self.result.busy_ns += u128::from(served_ns);
         self.worked_ns += at_ns - attempt.started_ns;
@@ -257,27 +265,27 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// Completes an attempt, unless a crash or a cancellation has ended it before.
-    pub fn complete(&mut self, admission: u64, events: &mut Events, meters: &mut Meters) {
-        let place = self
+    /// Completes an attempt's local work, unless it was lost in a crash or canceled.
+    pub fn complete(&mut self, admission: u64, events: &mut Events, totals: &mut Meters) {
+        let index = self
             .active
             .iter()
             .position(|attempt| attempt.admission == admission);
-        let Some(place) = place else { return };
+        let Some(index) = index else { return };
         let at_ns = events.now_ns;
-        let attempt = self.end_service(at_ns, place);
-        if !self.call_first(attempt, events, meters) {
-            self.answer(attempt, Status::Ok, events, meters);
+        let attempt = self.end_service(at_ns, index);
+        if !self.start_calls(attempt, events, totals) {
+            self.respond(attempt, Status::Ok, events, totals);
         }
     }
 
-    /// Answers an attempt that has left its slot.
-    pub fn answer(
+    /// Responds to an attempt that has left its slot.
+    pub fn respond(
         &mut self,
         attempt: Attempt,
         status: Status,
         events: &mut Events,
-        meters: &mut Meters,
+        totals: &mut Meters,
     ) {
         let at_ns = events.now_ns;
         let Attempt {
@@ -287,28 +295,28 @@ impl<'a> Server<'a> {
         } = attempt;
         self.result.completed += 1;
         self.latency.observe(at_ns, (at_ns - arrived_ns) as f32);
-        meters.complete(self.setup, arrived_ns, started_ns, at_ns);
+        totals.complete(self.setup, arrived_ns, started_ns, at_ns);
         events.respond(attempt, status);
         self.start_waiting(events);
     }
 
-    /// Removes the attempt of a node with this number, if it is here.
+    /// Removes attempt `number` of `node`, if this server has it.
     pub fn cancel(&mut self, node: u32, number: u32, events: &mut Events) {
-        let is_it = |attempt: &Attempt| (attempt.node, attempt.number) == (node, number);
+        let matches = |attempt: &Attempt| (attempt.node, attempt.number) == (node, number);
         let before = self.load();
-        self.waiting.retain(|attempt| !is_it(attempt));
-        if let Some(place) = self.active.iter().position(is_it) {
-            self.result.cancelled_ns += self.end_service(events.now_ns, place).served_ns;
+        self.waiting.retain(|attempt| !matches(attempt));
+        if let Some(index) = self.active.iter().position(matches) {
+            self.result.cancelled_ns += self.end_service(events.now_ns, index).served_ns;
         }
-        for attempt in self.hang_up(&is_it, events) {
+        for attempt in self.remove_callers(&matches, events) {
             self.result.cancelled_ns += attempt.served_ns;
         }
-        self.call_next(events);
+        self.send_queued_calls(events);
         self.result.cancelled += u64::from(before - self.load());
         self.start_waiting(events);
     }
 
-    /// Breaks or heals.
+    /// Applies a scheduled fault, recovery or lifecycle change.
     pub fn change(&mut self, change: Change, events: &mut Events) {
         match change {
             Change::Slow(slowdown) => self.slowdown = Some(slowdown),
@@ -318,9 +326,9 @@ impl<'a> Server<'a> {
                 share,
                 passes_checks,
             } => {
-                (self.fail_share, self.passes_checks) = (share, passes_checks);
+                (self.fail_probability, self.passes_checks) = (share, passes_checks);
             }
-            Change::Sound => self.fail_share = 0.0,
+            Change::Sound => self.fail_probability = 0.0,
             Change::Slots(slots) => self.slots = slots,
             Change::AllSlots => self.slots = self.group.capacity,
             Change::Join => {
@@ -346,14 +354,14 @@ impl<'a> Server<'a> {
                 while !self.active.is_empty() {
                     lost.push(self.end_service(events.now_ns, 0));
                 }
-                lost.extend(self.hang_up(&|_| true, events));
+                lost.extend(self.remove_callers(&|_| true, events));
                 lost.extend(self.waiting.drain(..));
                 for attempt in lost.into_iter().filter(|_| !silent) {
                     events.respond(attempt, Status::Lost);
                 }
                 for (_, check) in std::mem::take(&mut self.checks) {
                     if !silent {
-                        self.answer_check(check, Status::Lost, events);
+                        self.respond_to_check(check, Status::Lost, events);
                     }
                 }
             }
@@ -361,7 +369,8 @@ impl<'a> Server<'a> {
         self.start_waiting(events);
     }
 
-    /// Busy time of all slots since the run began; `None`: the server is down.
+    /// Returns the total busy time of all slots since the start of the run, or `None` if the server
+    /// has crashed.
     pub fn worked_ns(&self, at_ns: Nanos) -> Option<Nanos> {
         let in_service = self.active.iter().map(|attempt| at_ns - attempt.started_ns);
         let is_up = self.is_absent || self.down.is_none();
@@ -370,7 +379,7 @@ impl<'a> Server<'a> {
 
     pub fn snapshot(&self, at_ns: Nanos) -> Snapshot {
         Snapshot {
-            active: self.in_slots() as u32,
+            active: self.occupied_slots() as u32,
             waiting: self.waiting.len() as u32,
             capacity: self.slots,
             stage: self.stage,
@@ -381,12 +390,13 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// Sends a heartbeat if one is due; `reports` are by quantum of arrival and node.
+    /// Sends a heartbeat if one is due. `in_transit` is keyed by arrival quantum and receiving
+    /// node.
     pub fn send_heartbeat(
         &mut self,
         quantum: u64,
         at_ns: Nanos,
-        reports: &mut BTreeMap<(u64, u32), Vec<Report>>,
+        in_transit: &mut BTreeMap<(u64, u32), Vec<Report>>,
     ) {
         let (due_ns, due_quantum) = self.heartbeat_due;
         if due_quantum != quantum {
@@ -409,7 +419,7 @@ impl<'a> Server<'a> {
                 stream,
                 misreport,
                 |node, arrival| {
-                    reports.entry((arrival, node)).or_default().push(report);
+                    in_transit.entry((arrival, node)).or_default().push(report);
                 },
             );
         }
@@ -417,13 +427,14 @@ impl<'a> Server<'a> {
         self.heartbeat_due = (next_ns, heartbeats::quantum_after(setup, next_ns, quantum));
     }
 
+    /// Returns the server's result, including the attempts that are still in service.
     pub fn result(&self, end_ns: Nanos) -> ServerResult {
         let served_ns = self
             .active
             .iter()
             .map(|a| overlap_ns(self.setup, a.started_ns, end_ns));
         ServerResult {
-            active: self.in_slots() as u64,
+            active: self.occupied_slots() as u64,
             waiting: self.waiting.len() as u64,
             busy_ns: self.result.busy_ns
                 + served_ns

@@ -1,7 +1,10 @@
-//! Goal: the engine gives the same result as the reference engine, bit for bit.
-//! Method: random scenarios, composed from the lines below; the engine runs each in two ways. What
-//! has occurred is counted in the same runs: what does not occur is not compared. Keys that occur neither here nor
-//! in `behaviour.toml` are named.
+//! Checks that the engine and the reference engine produce identical results, bit for bit.
+//!
+//! Scenarios are composed at random from the TOML fragments below, and the engine runs each with
+//! two sets of options. The test also counts how often each situation occurs, because a situation
+//! that never occurs is never compared. It fails if a scenario key is used neither here nor in
+//! `behavior.toml`.
+//!
 //! `LBSIM_CAMPAIGN=1` runs ten times as many scenarios.
 
 use rayon::prelude::*;
@@ -15,12 +18,14 @@ use crate::engine::simulation::{Options, simulate};
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{NodeResult, RunResult};
 use crate::tests::keys::check_keys;
-use crate::tests::{Recorded, assert_survives, is_campaign};
+use crate::tests::{Recorded, assert_round_trips, is_campaign};
 
-/// What a scenario may hold: at most one line of each row, and none of those that contradict the lines
-/// before. Times that are multiples of each other make events of every kind coincide.
-#[rustfmt::skip] // One key a row.
-const LINES: &[&[&str]] = &[
+/// Optional settings. A scenario takes at most one fragment from each row, and skips a fragment
+/// that conflicts with earlier ones.
+///
+/// Many durations are multiples of each other, so that events of every kind coincide.
+#[rustfmt::skip] // One key per line.
+const OPTIONAL_SETTINGS: &[&[&str]] = &[
     &["nodes.count = 1", "nodes.count = 2", "nodes.count = 3", "nodes = { count = 5, failover_delay = '7ms' }", "nodes = { count = 30, failover_delay = '0s' }"],
     &["", "network.node_server.constant.mean = '77777ns'", "network.node_server.uniform = { min = '100us', max = '2ms' }", "network.node_server.exponential = { mean = '1ms', min = '250us' }", "network.node_server.lognormal = { mean = '1ms', cv = 2.0, min = '300us' }"],
     &["", "", "network.server_node.lognormal = { mean = '1ms', cv = 1.0, min = '200us' }", "network.server_node.constant.mean = '1500us'", "network.server_node.exponential = { mean = '1ms', min = '500us' }"],
@@ -57,7 +62,7 @@ const LINES: &[&[&str]] = &[
     &["", "", "", "requests = [{ name = 'slow', share = 0.1, service.exponential.mean = '20ms' }, { name = 'quick', share = 0.5, service.constant.mean = '1ms' }]"],
 ];
 
-/// Three in four scenarios have no zones.
+/// Zone settings, used in one quarter of the scenarios.
 const ZONES: &[&str] = &[
     "nodes.count = { east = 1, west = 2 }\nnetwork.between_zones.constant.mean = '900us'",
     "nodes.count = { west = 1, edge = 1 }\nzones = 'own'\nnetwork.between_zones.exponential = { mean = '2ms', min = '500us' }",
@@ -70,8 +75,8 @@ const ZONES: &[&str] = &[
     "nodes.count = { east = 1, west = 1 }\nzones.load_band = { low = 0.2, high = 0.5 }",
 ];
 
-/// Policies with parameters that are not their defaults.
-const POLICIES_CHANGED: &[&str] = &[
+/// Policies with non-default parameters.
+const TUNED_POLICIES: &[&str] = &[
     "lowest_latency = { own_sends = false, ties = 'id', capacity_gate = false }",
     "two_choices = { choices = 'all', replacement = true, signal = 'reported', ties = 'first' }",
     "smooth_weighted_round_robin = { max_fails = 2, fail_timeout = '20ms' }",
@@ -121,21 +126,22 @@ fn parse(text: &str) -> Option<Scenario> {
     Scenario::parse(text, &[], &|file| Err(format!("no file {file}"))).ok()
 }
 
+/// Generates a random valid scenario, and returns its TOML text and its parsed form.
 pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
-    let mut pick = |from: &[&str]| from[rng.random_range(0..from.len())].to_owned();
-    // The reference engine knows no load signals and no keys.
-    let is_plain = |name: &&str| {
+    let mut pick = |choices: &[&str]| choices[rng.random_range(0..choices.len())].to_owned();
+    // The reference engine supports neither load signals nor request keys.
+    let is_supported = |name: &&str| {
         let needs = PolicyConfig::named(name).expect("a policy").needs();
         !needs.messages() && !needs.counters && !needs.keys
     };
     let defaults: Vec<&str> = POLICIES
         .iter()
         .map(|&(name, _)| name)
-        .filter(is_plain)
+        .filter(is_supported)
         .collect();
     let policy = match seed % 4 {
         0 => pick(&defaults),
-        2 => pick(POLICIES_CHANGED),
+        2 => pick(TUNED_POLICIES),
         _ => pick(&["two_choices", "lowest_latency"]),
     };
     let policy = if policy.contains('=') {
@@ -163,7 +169,7 @@ pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
     }
     let mut zones = "";
     if seed % 4 == 1 {
-        // Groups of nearly the same size, by zone.
+        // Spread each group over zones, keeping its size about the same.
         servers = servers.replace("count = 1,", "count = { east = 1, west = 1 },");
         servers = servers.replace("count = 3,", "count = { west = 3, east = 1 },");
         servers = servers.replace("count = 10,", "count = { north = 7, west = 3, east = 1 },");
@@ -175,20 +181,22 @@ pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
         pick(ARRIVALS)
     );
     let mut scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
-    for row in LINES {
-        // A third of the scenarios are plain, for the short request loop.
+    for row in OPTIONAL_SETTINGS {
+        // A third of the scenarios use few features, so that the simple request loop is covered
+        // too.
         if seed.is_multiple_of(3) && pick(&["add", "skip", "skip", "skip"]) == "skip" {
             continue;
         }
-        let longer = format!("{text}{}\n", pick(row));
-        if let Some(possible) = parse(&longer) {
-            (text, scenario) = (longer, possible);
+        let extended = format!("{text}{}\n", pick(row));
+        if let Some(parsed) = parse(&extended) {
+            (text, scenario) = (extended, parsed);
         }
     }
     (text, scenario)
 }
 
-/// Bursts on multiples of the tick; every tenth request is off them.
+/// Generates a trace if the scenario replays one. Requests arrive in bursts on tick boundaries,
+/// except for 10% that arrive between ticks.
 pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
     let Arrivals::Trace(config) = &scenario.workload.arrivals else {
         return Vec::new();
@@ -198,7 +206,7 @@ pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
         if rng.random_bool(0.2) {
             burst_ns += 500_000 * rng.random_range(1..5);
         }
-        let off_ns = if rng.random_bool(0.1) {
+        let offset_ns = if rng.random_bool(0.1) {
             rng.random_range(0..500_000)
         } else {
             0
@@ -207,7 +215,7 @@ pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
             .states_service()
             .then(|| 500_000 * rng.random_range(1..12));
         TraceRecord {
-            at_ns: burst_ns + off_ns,
+            at_ns: burst_ns + offset_ns,
             service_ns,
             ..TraceRecord::default()
         }
@@ -217,9 +225,9 @@ pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
     trace
 }
 
-/// Ways to run a scenario that must not change the result.
-pub fn options(way: u64) -> Options {
-    match way {
+/// Returns one of four sets of engine options, none of which may change the result.
+pub fn options(variant: u64) -> Options {
+    match variant {
         0 => Options::default(),
         1 => Options {
             threads: 3,
@@ -237,11 +245,12 @@ pub fn options(way: u64) -> Options {
     }
 }
 
-/// The first line in which two results differ, after the lines that enclose it, each with its number there.
-pub fn first_difference(expected: &RunResult, found: &RunResult) -> String {
-    let [expected, found] = [expected, found].map(|result| format!("{result:#?}"));
+/// Describes the first line in which the debug output of two results differs. The description
+/// starts with the enclosing lines, each with its index within its parent.
+pub fn first_difference(expected: &RunResult, actual: &RunResult) -> String {
+    let [expected, actual] = [expected, actual].map(|result| format!("{result:#?}"));
     let mut path: Vec<(&str, u32)> = Vec::new();
-    for (expected, found) in expected.lines().zip(found.lines()) {
+    for (expected, actual) in expected.lines().zip(actual.lines()) {
         let line = expected.trim_start();
         let depth = (expected.len() - line.len()) / 4;
         let is_end = line.starts_with(['}', ']', ')']);
@@ -249,22 +258,23 @@ pub fn first_difference(expected: &RunResult, found: &RunResult) -> String {
             .get(depth)
             .map_or(0, |before| before.1 + u32::from(!is_end));
         path.truncate(depth);
-        if expected != found {
-            return format!("{path:?} {}, expected {line}", found.trim_start());
+        if expected != actual {
+            return format!("{path:?} {}, expected {line}", actual.trim_start());
         }
         path.push((line, number));
     }
     "the lengths of two lists".to_owned()
 }
 
-/// What must occur: a name, the least number of scenarios in 300, and how it shows.
+/// A situation that the scenarios must cover: its name, the minimum number of scenarios per 300,
+/// and a predicate that detects it.
 type Occurrence = (&'static str, usize, fn(&Setup, &RunResult) -> bool);
 
-fn any(result: &RunResult, shows: fn(&NodeResult) -> bool) -> bool {
-    result.nodes.iter().any(shows)
+fn any_node(result: &RunResult, occurs: fn(&NodeResult) -> bool) -> bool {
+    result.nodes.iter().any(occurs)
 }
 
-#[rustfmt::skip] // One a row.
+#[rustfmt::skip] // One entry per line.
 const OCCURRENCES: &[Occurrence] = &[
     ("simple request loop", 10, |s, _| !s.needs_general_loop),
     ("general request loop", 30, |s, _| s.needs_general_loop),
@@ -275,21 +285,21 @@ const OCCURRENCES: &[Occurrence] = &[
     ("lost at a server", 10, |_, r| r.servers.iter().any(|server| server.lost > 0)),
     ("cancelled", 10, |_, r| r.servers.iter().any(|server| server.cancelled > 0)),
     ("cut off", 3, |_, r| r.cut_off > 0),
-    ("retried", 30, |_, r| any(r, |node| node.retried > 0)),
-    ("retry denied", 10, |_, r| any(r, |node| node.retries_denied > 0)),
-    ("attempt timed out", 10, |_, r| any(r, |node| node.efforts.attempts_timed_out > 0)),
-    ("hedge won", 10, |_, r| any(r, |node| node.efforts.hedges_won > 0)),
-    ("hedge denied", 3, |_, r| any(r, |node| node.efforts.hedges_denied > 0)),
-    ("late response", 10, |_, r| any(r, |node| node.efforts.unawaited > 0)),
-    ("gossip", 30, |_, r| any(r, |node| node.peer_messages > 0)),
-    ("failure detected", 10, |_, r| any(r, |node| !node.detection.detection_ns.is_empty())),
-    ("false failure", 10, |_, r| any(r, |node| node.detection.false_failures > 0)),
-    ("health check", 10, |_, r| any(r, |node| node.detection.checks > 0)),
-    ("ejection", 5, |_, r| any(r, |node| node.detection.ejections > 0)),
-    ("panic", 5, |_, r| any(r, |node| node.detection.panics > 0)),
-    ("ignored reports", 3, |_, r| any(r, |node| node.detection.quarantines > 0)),
+    ("retried", 30, |_, r| any_node(r, |node| node.retried > 0)),
+    ("retry denied", 10, |_, r| any_node(r, |node| node.retries_denied > 0)),
+    ("attempt timed out", 10, |_, r| any_node(r, |node| node.efforts.attempts_timed_out > 0)),
+    ("hedge won", 10, |_, r| any_node(r, |node| node.efforts.hedges_won > 0)),
+    ("hedge denied", 3, |_, r| any_node(r, |node| node.efforts.hedges_denied > 0)),
+    ("late response", 10, |_, r| any_node(r, |node| node.efforts.unawaited > 0)),
+    ("gossip", 30, |_, r| any_node(r, |node| node.peer_messages > 0)),
+    ("failure detected", 10, |_, r| any_node(r, |node| !node.detection.detection_ns.is_empty())),
+    ("false failure", 10, |_, r| any_node(r, |node| node.detection.false_failures > 0)),
+    ("health check", 10, |_, r| any_node(r, |node| node.detection.checks > 0)),
+    ("ejection", 5, |_, r| any_node(r, |node| node.detection.ejections > 0)),
+    ("panic", 5, |_, r| any_node(r, |node| node.detection.panics > 0)),
+    ("ignored reports", 3, |_, r| any_node(r, |node| node.detection.quarantines > 0)),
     ("still in flight at the end", 10, |_, r| r.unfinished_ns.is_some()),
-    ("queue at a load balancer", 10, |_, r| any(r, |node| node.detection.queued > 0)),
+    ("queue at a load balancer", 10, |_, r| any_node(r, |node| node.detection.queued > 0)),
     ("connection opened anew", 30, |s, r| {
         let opened: u64 = r.nodes.iter().map(|node| node.connections).sum();
         s.workload.attempts.connections.is_some_and(|c| opened > u64::from(c.per_node * s.nodes))
@@ -298,50 +308,55 @@ const OCCURRENCES: &[Occurrence] = &[
         let sizes = r.series.iter().map(|bin| bin.servers);
         !s.scaled.is_empty() && sizes.clone().min() < sizes.max()
     }),
-    ("across zones", 30, |_, r| any(r, |node| node.crossed > 0)),
-    ("too many requests at once", 10, |_, r| any(r, |node| node.over_limit > 0)),
-    ("waits for a connection", 10, |s, r| s.health.max_connections.is_some() && any(r, |node| node.detection.queued > 0)),
+    ("across zones", 30, |_, r| any_node(r, |node| node.crossed > 0)),
+    ("concurrency limit reached", 10, |_, r| any_node(r, |node| node.over_limit > 0)),
+    ("waits for a connection", 10, |s, r| s.health.max_connections.is_some() && any_node(r, |node| node.detection.queued > 0)),
     ("kinds of requests", 20, |_, r| r.kinds.iter().filter(|kind| kind.measured.arrived > 0).count() == 3),
     ("handshakes of clients that come back", 2, |s, _| s.has_handshakes() && !s.plan.reconnects.is_empty()),
-    ("fallback server", 5, |_, r| any(r, |node| node.least_bad > 0)),
+    ("fallback server", 5, |_, r| any_node(r, |node| node.least_bad > 0)),
 ];
 
-/// The result of a scenario with this text, which must be the same in both engines.
-pub(super) fn agreed(seed: u64, text: &str, scenario: &Scenario, rng: &mut Stream) -> RunResult {
-    // Its mean is no whole number of nanoseconds.
+/// Asserts that both engines produce the same result for `scenario`, and returns that result.
+pub(super) fn assert_engines_agree(
+    seed: u64,
+    text: &str,
+    scenario: &Scenario,
+    rng: &mut Stream,
+) -> RunResult {
+    // A mean derived from a median is not a whole number of nanoseconds, so it does not round-trip.
     if !text.contains("median") {
-        assert_survives(scenario);
+        assert_round_trips(scenario);
     }
     let trace = random_trace(scenario, rng);
     let expected = simulate_reference(scenario, &trace);
-    for way in [0, 1 + seed % 3] {
+    for variant in [0, 1 + seed % 3] {
         let records: Vec<_> = trace.iter().copied().map(Ok).collect();
         let recorded = Box::new(Recorded(records.into_iter()));
         let options = Options {
             trace: Some(recorded),
-            ..options(way)
+            ..options(variant)
         };
-        let found = simulate(scenario, 0, 0, options, &|_| ()).expect("the trace is readable");
+        let actual = simulate(scenario, 0, 0, options, &|_| ()).expect("the trace is readable");
         assert!(
-            found == expected,
-            "seed {seed}, options {way}: {}\n{text}",
-            first_difference(&expected, &found)
+            actual == expected,
+            "seed {seed}, options {variant}: {}\n{text}",
+            first_difference(&expected, &actual)
         );
     }
     expected
 }
 
-/// Compares the engines on one scenario; returns it, and which of [`OCCURRENCES`] it has.
+/// Compares the engines on one scenario. Returns its text and which of [`OCCURRENCES`] occurred.
 fn compare(seed: u64) -> (String, Vec<bool>) {
     let mut rng = stream(seed, 0, Purpose::Policy, 0);
     let (text, scenario) = random_scenario(seed, &mut rng);
-    let expected = agreed(seed, &text, &scenario, &mut rng);
+    let expected = assert_engines_agree(seed, &text, &scenario, &mut rng);
     let setup = Setup::new(&scenario, 0, 0);
     (
         text,
         OCCURRENCES
             .iter()
-            .map(|(.., shows)| shows(&setup, &expected))
+            .map(|(.., occurs)| occurs(&setup, &expected))
             .collect(),
     )
 }
@@ -352,24 +367,24 @@ fn random_scenarios_agree_with_the_reference() {
         compare(case.parse().expect("a seed"));
         return;
     }
-    let times = if is_campaign() { 10 } else { 1 };
-    let (texts, found): (Vec<String>, Vec<Vec<bool>>) =
-        (0..300 * times as u64).into_par_iter().map(compare).unzip();
-    for (kind, (name, least, _)) in OCCURRENCES.iter().enumerate() {
-        let count = found.iter().filter(|kinds| kinds[kind]).count();
+    let scale = if is_campaign() { 10 } else { 1 };
+    let (texts, occurred): (Vec<String>, Vec<Vec<bool>>) =
+        (0..300 * scale as u64).into_par_iter().map(compare).unzip();
+    for (kind, (name, min_count, _)) in OCCURRENCES.iter().enumerate() {
+        let count = occurred.iter().filter(|kinds| kinds[kind]).count();
         assert!(
-            count >= least * times,
+            count >= min_count * scale,
             "{name}: in {count} of {} scenarios",
-            found.len()
+            occurred.len()
         );
     }
-    let is_taken = |line: &&&str| texts.iter().any(|text| text.contains(**line));
-    let untaken: Vec<&&str> = LINES
+    let is_used = |line: &&&str| texts.iter().any(|text| text.contains(**line));
+    let unused: Vec<&&str> = OPTIONAL_SETTINGS
         .iter()
         .copied()
         .flatten()
-        .filter(|line| !is_taken(line))
+        .filter(|line| !is_used(line))
         .collect();
-    assert!(untaken.is_empty(), "in no scenario: {untaken:#?}");
+    assert!(unused.is_empty(), "in no scenario: {unused:#?}");
     check_keys(&texts);
 }

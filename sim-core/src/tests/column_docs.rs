@@ -1,5 +1,7 @@
-//! `data/README.md` explains every column of the CSV files. `cargo xtask docs` has this test write the part
-//! between the two marks.
+//! Checks that `data/README.md` documents every CSV column.
+//!
+//! `cargo xtask docs` runs this test with `LBSIM_UPDATE` set, which rewrites the text between the
+//! two markers.
 
 use std::fs;
 
@@ -21,7 +23,7 @@ const AXIS: Key = Key {
               in `<key>_percent`, `600/s` is 600 in `<key>_per_s`.",
 };
 
-/// A table whose rows are `keys`, then others.
+/// Formats a Markdown table with one row per key column, followed by `rows`.
 fn table(title: &str, keys: &[&[Key]], rows: impl Iterator<Item = String>) -> String {
     let keys = keys
         .concat()
@@ -36,15 +38,16 @@ fn part_table(title: &str, columns: &[PartColumn]) -> String {
     table(title, &[&PART_KEYS], columns.iter().map(row))
 }
 
-/// The metrics are those of `runs.csv`, so only what is added to their names is explained.
-fn point_table(title: &str, keys: &[&[Key]], additions: &[Key]) -> String {
-    let row = |add: &Key| {
+/// Formats the table of a file that summarizes the metrics of `runs.csv`. Only the suffixes added
+/// to the metric names need explaining.
+fn point_table(title: &str, keys: &[&[Key]], suffixes: &[Key]) -> String {
+    let row = |suffix: &Key| {
         format!(
             "| `<metric>{}` | that of the metric | {} |\n",
-            add.name, add.meaning
+            suffix.name, suffix.meaning
         )
     };
-    table(title, keys, additions.iter().map(row))
+    table(title, keys, suffixes.iter().map(row))
 }
 
 fn tables() -> String {
@@ -85,15 +88,15 @@ fn tables() -> String {
 
 #[test]
 fn column_docs_explain_every_column_of_a_run() {
-    let found = fs::read_to_string(FILE).expect("data/README.md is readable");
-    let (before, rest) = found.split_once(START).expect("the first mark");
+    let actual = fs::read_to_string(FILE).expect("data/README.md is readable");
+    let (before, rest) = actual.split_once(START).expect("the first mark");
     let (_, after) = rest.split_once(END).expect("the second mark");
     let expected = format!("{before}{START}{}{END}{after}", tables());
     if std::env::var_os("LBSIM_UPDATE").is_some() {
         fs::write(FILE, expected).expect("data/README.md is writable");
     } else {
         assert!(
-            found == expected,
+            actual == expected,
             "data/README.md is out of date: run `cargo xtask docs`"
         );
     }

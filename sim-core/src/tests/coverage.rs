@@ -1,12 +1,14 @@
-//! A 95 % confidence interval holds the truth in 95 % of all experiments. Each experiment does what a user
-//! does: a few replications of M/M/1, warm-up left out, Student's t over their means.
+//! Checks that 95% confidence intervals contain the true mean in 95% of experiments.
+//!
+//! Each experiment does what a user would do: it runs a few replications of an M/M/1 queue,
+//! discards the warmup, and applies Student's t to the replication means.
 
 use super::{fleet, is_campaign};
 use crate::base::statistics::target::{HalfWidth, Target, counts};
 use crate::base::statistics::{CONFIDENCE, Interval, mean_interval};
 use crate::engine::simulation::{Options, simulate};
 
-/// Mean latencies [ms] of `replications` runs at 50 % load, about 2 500 requests each.
+/// Returns the mean latency in milliseconds of each replication: about 2,500 requests at 50% load.
 fn means(experiment: u32, replications: std::ops::Range<u32>) -> impl Iterator<Item = f64> {
     let mut scenario = fleet(
         "policy = 'random'
@@ -24,19 +26,20 @@ fn means(experiment: u32, replications: std::ops::Range<u32>) -> impl Iterator<I
     })
 }
 
-/// In how many of all experiments the interval holds the mean in theory, 20 ms and two delays.
+/// Returns the fraction of experiments whose interval contains the theoretical mean of 21 ms (20 ms
+/// at the server plus two network delays).
 fn covered(experiments: u32, interval: impl Fn(u32) -> Interval) -> f64 {
-    let holds = |interval: Interval| {
+    let contains_mean = |interval: Interval| {
         (interval.mean - 21.0).abs() <= interval.half_width.expect("several values")
     };
-    let covered = (0..experiments).filter(|&experiment| holds(interval(experiment)));
+    let covered = (0..experiments).filter(|&experiment| contains_mean(interval(experiment)));
     covered.count() as f64 / f64::from(experiments)
 }
 
 #[test]
-fn intervals_hold_the_truth_as_often_as_they_say() {
-    // Of 200, an honest 95 % covers 91 to 99 % in all but one of a hundred sets of seeds.
-    let (experiments, honest) = if is_campaign() {
+fn confidence_intervals_have_their_nominal_coverage() {
+    // With 200 experiments, a correct 95% interval has 91% to 99% coverage for 99% of seed sets.
+    let (experiments, accepted) = if is_campaign() {
         (200, 0.91..=0.99)
     } else {
         (20, 0.8..=1.0)
@@ -44,9 +47,9 @@ fn intervals_hold_the_truth_as_often_as_they_say() {
     let fixed = covered(experiments, |experiment| {
         mean_interval(&means(experiment, 0..5).collect::<Vec<_>>(), CONFIDENCE).expect("values")
     });
-    assert!(honest.contains(&fixed), "{fixed}");
+    assert!(accepted.contains(&fixed), "{fixed}");
 
-    // To stop as soon as the interval is narrow enough costs a little.
+    // Stopping as soon as the interval is narrow enough lowers the coverage slightly.
     let target = Target {
         metric: String::new(),
         half_width: HalfWidth::Percent(6.0),
@@ -61,5 +64,5 @@ fn intervals_hold_the_truth_as_often_as_they_say() {
         }
         mean_interval(&values, CONFIDENCE).expect("values")
     });
-    assert!(stopped >= honest.start() - 0.02, "{stopped}");
+    assert!(stopped >= accepted.start() - 0.02, "{stopped}");
 }

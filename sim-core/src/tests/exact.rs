@@ -1,4 +1,5 @@
-//! What must be equal: results of scenarios that say the same, and requests of those that are compared.
+//! Tests of exact equality: equivalent scenarios give identical results, and scenarios that are
+//! compared with each other see identical requests.
 
 use super::{Recorded, fleet, run};
 use crate::base::time::{MILLISECOND, Nanos, SECOND};
@@ -7,8 +8,9 @@ use crate::engine::simulation::{Options, RunError, simulate};
 use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::model::result::{Condition, RunResult, ServerFrame};
 
-/// Delays, heartbeats and recipients by chance; servers that refuse and crash; timeouts and retries.
-const LIVELY: &str = "duration = '1.5s'
+/// Overrides that use many random streams: random delays and heartbeats, full and crashing servers,
+/// timeouts and retries.
+const EVENTFUL: &str = "duration = '1.5s'
     nodes.count = 3
     network = { node_server.exponential = { mean = '1.5ms', min = '0.5ms' } }
     heartbeat = { jitter = 0.2, loss = 0.1, fanout.random = 2 }
@@ -19,17 +21,17 @@ const LIVELY: &str = "duration = '1.5s'
     faults = [{ at = '400ms', for = '500ms', crash.servers = '0..2' }]";
 
 #[test]
-fn a_result_follows_from_scenario_seed_and_replication() {
+fn a_result_depends_only_on_scenario_seed_and_replication() {
     for policy in 0..4 {
-        let scenario = fleet(LIVELY);
-        let of = |scenario: &Scenario, replication| {
+        let scenario = fleet(EVENTFUL);
+        let run_with = |scenario: &Scenario, replication| {
             simulate(scenario, policy, replication, Options::default(), &|_| {}).expect("no trace")
         };
-        let expected = of(&scenario, 0);
-        assert!(of(&scenario, 0) == expected);
-        assert!(of(&scenario, 1) != expected);
+        let expected = run_with(&scenario, 0);
+        assert!(run_with(&scenario, 0) == expected);
+        assert!(run_with(&scenario, 1) != expected);
         assert!(
-            of(
+            run_with(
                 &Scenario {
                     seed: 2,
                     ..scenario.clone()
@@ -41,8 +43,8 @@ fn a_result_follows_from_scenario_seed_and_replication() {
         let mut finer = scenario.clone();
         finer.engine.tick_ns /= 5;
         assert!(
-            of(&finer, 0) == expected,
-            "the tick is no part of the model"
+            run_with(&finer, 0) == expected,
+            "the tick length must not affect the result"
         );
 
         let mut split = scenario.clone();
@@ -52,13 +54,13 @@ fn a_result_follows_from_scenario_seed_and_replication() {
             ..split.servers[0].clone()
         });
         assert!(
-            of(&split, 0) == expected,
-            "two groups of equal servers are one"
+            run_with(&split, 0) == expected,
+            "splitting a group of identical servers must not affect the result"
         );
     }
 }
 
-/// Everything takes a thousand times as long: the same requests end in the same way on the same servers.
+/// Scaling every duration by 1,000 leaves the outcomes and the selected servers unchanged.
 #[test]
 fn only_the_ratios_of_times_matter() {
     let times = "duration = '4000ms'
@@ -68,8 +70,8 @@ fn only_the_ratios_of_times_matter() {
         drain = '10000ms'
         servers.0.service.exponential.mean = '10ms'";
     for policy in ["random", "round_robin", "two_choices"] {
-        let of = |times: &str| run(&fleet(&format!("policy = '{policy}'\n{times}")));
-        let (fast, slow) = (of(times), of(&times.replace("ms'", "s'")));
+        let run_with = |times: &str| run(&fleet(&format!("policy = '{policy}'\n{times}")));
+        let (fast, slow) = (run_with(times), run_with(&times.replace("ms'", "s'")));
         let picks = |r: &RunResult| r.servers.iter().map(|s| s.picks).collect::<Vec<_>>();
         assert_eq!(
             (fast.total, picks(&fast)),
@@ -81,7 +83,8 @@ fn only_the_ratios_of_times_matter() {
     }
 }
 
-/// Settings without effect change nothing, though another server model serves the requests.
+/// Settings that have no effect leave the result unchanged, even though they select a different
+/// server model.
 #[test]
 fn service_models_without_effect_are_a_plain_queue() {
     let queue = "policy = 'random'
@@ -103,25 +106,27 @@ fn service_models_without_effect_are_a_plain_queue() {
     }
 }
 
-/// Common random numbers: policies, fleets and faults are compared on the same requests. With room for
-/// all of them the latencies show the demands: two delays and a service each, wherever a request went.
+/// Checks common random numbers: every policy and fleet sees the same requests. With enough
+/// capacity nothing queues, so each latency is the service time plus two network delays on any
+/// server.
 #[test]
 fn requests_are_the_same_for_every_policy_and_fleet() {
-    let room = "servers.0.capacity = 10000\nworkload.arrivals.poisson.rate = '5000/s'";
-    let expected = run(&fleet(room));
+    let ample_capacity = "servers.0.capacity = 10000\nworkload.arrivals.poisson.rate = '5000/s'";
+    let expected = run(&fleet(ample_capacity));
     for change in [
         "policy = 'two_choices'",
         "policy = 'maglev'\nworkload.keys = { zipf = { count = 1000, exponent = 1 } }",
         "servers.0.count = 35",
     ] {
-        let result = run(&fleet(&format!("{room}\n{change}")));
+        let result = run(&fleet(&format!("{ample_capacity}\n{change}")));
         assert!(result.latency == expected.latency, "{change}");
         let arrived = |r: &RunResult| r.nodes.iter().map(|n| n.total.arrived).collect::<Vec<_>>();
         assert_eq!(arrived(&result), arrived(&expected), "{change}");
     }
 }
 
-/// A run of recorded requests (arrival and service time), measured from `from_ns` on.
+/// Replays `rows` of arrival time and service time, with the measurement window starting at
+/// `from_ns`.
 fn replay(from_ns: Nanos, rows: &[Result<(Nanos, Nanos), String>]) -> Result<RunResult, RunError> {
     let mut scenario = fleet(
         "policy = 'round_robin'
@@ -151,7 +156,7 @@ fn replay(from_ns: Nanos, rows: &[Result<(Nanos, Nanos), String>]) -> Result<Run
 #[test]
 fn a_trace_is_replayed_as_recorded() {
     let (ms, end) = (MILLISECOND, 4 * SECOND);
-    // Two at one moment; what arrives at the end of the run or later is not part of it.
+    // Two requests arrive simultaneously. Those at or after the end of the run are ignored.
     let rows = [
         (0, 5 * ms),
         (0, 7 * ms),
@@ -162,7 +167,7 @@ fn a_trace_is_replayed_as_recorded() {
     let later = [(end, 9 * ms), (end + SECOND, 9 * ms)];
     let rows: Vec<_> = rows.into_iter().chain(later).map(Ok).collect();
     let result = replay(0, &rows).expect("a sound trace");
-    // Nodes take turns, and no request waits: two delays of 0.5 ms each.
+    // Requests go to the nodes round robin. None is queued, and each has two delays of 0.5 ms.
     let latencies: Vec<u128> = result
         .nodes
         .iter()
@@ -224,9 +229,9 @@ fn frames_add_up() {
     }
 }
 
-/// Goal: whoever watches a run changes nothing. Frames and samples of the time series are at different times.
+/// Recording frames and a log does not change the result, even if frames fall between samples.
 #[test]
-fn a_run_that_is_watched_has_the_same_result() {
+fn recording_frames_does_not_change_the_result() {
     for changes in [
         "policy = 'round_robin'",
         "policy = 'peak_ewma'\nworkload.timeout = '300ms'\nnodes.count = 3",
@@ -242,17 +247,18 @@ fn a_run_that_is_watched_has_the_same_result() {
                 log: true,
                 ..Options::default()
             };
-            let mut watched = simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace");
-            assert!(watched.frames.len() > 100, "{changes}");
-            watched.frames.clear();
-            assert!(watched == run(&scenario), "{changes}");
+            let mut recorded = simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace");
+            assert!(recorded.frames.len() > 100, "{changes}");
+            recorded.frames.clear();
+            assert!(recorded == run(&scenario), "{changes}");
         }
     }
 }
 
-/// One server of two hangs, then crashes; a third comes. Nobody gives up, so requests hang until the connection is reset.
+/// One of two servers hangs and later crashes, and then a third is added. There is no timeout, so
+/// requests hang until their connection is reset.
 #[test]
-fn frames_show_who_hangs_and_who_waits() {
+fn frames_show_hung_servers_and_waiting_requests() {
     let scenario = fleet(
         "duration = '6s'
          policy = 'round_robin'
@@ -285,13 +291,13 @@ fn frames_show_who_hangs_and_who_waits() {
         [4.5, 5.5].map(|s| condition(s, 2)),
         [Condition::Absent, Condition::Serving]
     );
-    // Half of the requests go there.
+    // Half of the requests go to the hung server.
     let hanging = [1.5, 2.5].map(|s| at(s).servers[0].hanging);
     assert!(
         (10..40).contains(&hanging[0]) && (50..100).contains(&hanging[1]),
         "{hanging:?}"
     );
-    // Those that are open for more than a second count with the time that they have waited.
+    // Requests that have been in flight for over a second count with their latency so far.
     let p99_ms = [0.5, 1.5, 2.5].map(|s| at(s).latency_p99_ns / MILLISECOND);
     assert!(p99_ms[0].max(p99_ms[1]) < 100, "{p99_ms:?}");
     assert!((1_300..1_550).contains(&p99_ms[2]), "{p99_ms:?}");

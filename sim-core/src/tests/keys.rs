@@ -1,4 +1,4 @@
-//! Every key of a scenario is tried.
+//! Checks that every scenario key is exercised by some test.
 
 use std::collections::BTreeSet;
 
@@ -6,32 +6,33 @@ use toml::Value;
 
 use crate::config::keys::KEYS;
 
-/// Beginnings of keys that occur neither in random scenarios nor in `behaviour.toml`, and what tries them.
+/// Key prefixes that occur in neither the random scenarios nor `behavior.toml`, each with the
+/// reason and the tests that cover it instead.
 const EXCEPTIONS: &[(&str, &str)] = &[
-    ("replications", "one run has no part in it: tests of sweeps"),
-    ("replications_max", "as replications"),
-    ("target", "as replications"),
-    ("expect", "it judges a run: tests of `lbsim run`"),
-    ("objective", "as expect: tests of `lbsim drill`"),
-    ("drill", "as objective"),
-    ("protocol", "as objective"),
-    ("keep", "as objective"),
-    ("guessed", "it warns people: config/assumptions.rs"),
+    ("replications", "does not affect a single run: sweep tests"),
+    ("replications_max", "see replications"),
+    ("target", "see replications"),
+    ("expect", "evaluated after a run: `lbsim run` tests"),
+    ("objective", "evaluated after a run: `lbsim drill` tests"),
+    ("drill", "see objective"),
+    ("protocol", "see objective"),
+    ("keep", "see objective"),
+    ("guessed", "only produces warnings: config/assumptions.rs"),
     (
         "system",
-        "it stands for other keys: config/scenario/tests.rs, tests of presets",
+        "expands to other keys: config/scenario/tests.rs, preset tests",
     ),
-    ("policy.SYSTEM", "as system"),
-    ("policy.preset", "as system"),
-    ("policy.NAME", "as system"),
+    ("policy.SYSTEM", "see system"),
+    ("policy.preset", "see system"),
+    ("policy.NAME", "see system"),
     (
         "fleet.NAME",
-        "it has the keys of a scenario: reference/fleets_tests.rs",
+        "has the keys of a scenario: reference/multi_tier_tests.rs",
     ),
-    ("servers.N.calls", "as fleet.NAME"),
+    ("servers.N.calls", "see fleet.NAME"),
     (
         "workload.arrivals.trace",
-        "`lbsim` reads files, the engine gets arrivals: tests of traces",
+        "the file is read outside the engine: trace tests",
     ),
     (
         "workload.arrivals.closed_loop.think",
@@ -39,69 +40,69 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Fails if a key occurs neither in one of these scenarios nor in `behaviour.toml`.
+/// Asserts that every key occurs in one of `scenarios`, in `behavior.toml` or in [`EXCEPTIONS`].
 pub fn check_keys(scenarios: &[String]) {
-    let mut tried = BTreeSet::new();
+    let mut used = BTreeSet::new();
     for scenario in scenarios {
-        add(
-            &mut tried,
+        collect_paths(
+            &mut used,
             String::new(),
             &scenario.parse::<toml::Table>().expect("TOML").into(),
         );
     }
-    for case in super::BEHAVIOUR
+    for case in super::BEHAVIOR
         .values()
         .filter(|case| case.get("refused").is_none())
     {
-        add(&mut tried, String::new(), case);
+        collect_paths(&mut used, String::new(), case);
         for variant in case
             .get("vary")
             .and_then(Value::as_array)
             .into_iter()
             .flatten()
         {
-            add(&mut tried, String::new(), variant);
+            collect_paths(&mut used, String::new(), variant);
         }
     }
-    let is_below = |path: &str, start: &str| {
-        path.strip_prefix(start)
+    let has_prefix = |path: &str, prefix: &str| {
+        path.strip_prefix(prefix)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     };
-    let is_tried = |key: &&str| tried.iter().any(|path| is_below(path, key));
-    let untried: Vec<&str> = KEYS
+    let is_used = |key: &&str| used.iter().any(|path| has_prefix(path, key));
+    let unused: Vec<&str> = KEYS
         .iter()
         .map(|key| key.path)
-        .filter(|key| !is_tried(key))
+        .filter(|key| !is_used(key))
         .collect();
-    let is_exempt = |key: &&str| EXCEPTIONS.iter().any(|(start, _)| is_below(key, start));
-    let forgotten: Vec<&str> = untried
+    let is_exempt = |key: &&str| EXCEPTIONS.iter().any(|(prefix, _)| has_prefix(key, prefix));
+    let uncovered: Vec<&str> = unused
         .iter()
         .copied()
         .filter(|key| !is_exempt(key))
         .collect();
     assert!(
-        forgotten.is_empty(),
-        "no random scenario and no case of behaviour.toml has {forgotten:#?}"
+        uncovered.is_empty(),
+        "not used by any random scenario or case in behavior.toml: {uncovered:#?}"
     );
-    for (start, _) in EXCEPTIONS {
+    for (prefix, _) in EXCEPTIONS {
         assert!(
-            untried.iter().any(|key| is_below(key, start)),
-            "{start} is no exception"
+            unused.iter().any(|key| has_prefix(key, prefix)),
+            "{prefix} is covered and no longer needs an exception"
         );
     }
 }
 
-/// Adds the paths of all values, as the list of keys has them.
-fn add(paths: &mut BTreeSet<String>, path: String, value: &Value) {
+/// Adds the path of every value to `paths`, with array indices written as `N` as in [`KEYS`].
+fn collect_paths(paths: &mut BTreeSet<String>, path: String, value: &Value) {
     match value {
         Value::Table(table) if !table.is_empty() => {
             for (key, value) in table {
-                add(paths, format!("{path}.{key}"), value);
+                collect_paths(paths, format!("{path}.{key}"), value);
             }
         }
         Value::Array(values) if values.iter().any(Value::is_table) => {
             for value in values {
-                add(paths, format!("{path}.N"), value);
+                collect_paths(paths, format!("{path}.N"), value);
             }
         }
         _ => {

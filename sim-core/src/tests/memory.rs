@@ -1,4 +1,5 @@
-//! What is refused because memory is short. `lbsim`'s own tests measure whether the estimate is true.
+//! Tests of the memory estimate and of the errors it produces. The `lbsim` integration tests
+//! compare the estimate with actual memory use.
 
 use super::fleet;
 use crate::report::memory;
@@ -10,7 +11,7 @@ const LARGE: &str = "policy = ['random', 'lowest_latency']
 #[test]
 fn the_key_that_needs_too_much_memory_is_named() {
     let run = memory::estimate(&fleet(LARGE));
-    // Two policies: two runs a replication. Ten results stay beside the last run.
+    // Each replication has two runs, one per policy. Ten results are held during the last run.
     let results = run.bytes + 10 * run.result_bytes;
     for (change, memory_bytes, key) in [
         ("", 20 << 20, Some("nodes.count")),
@@ -29,12 +30,12 @@ fn the_key_that_needs_too_much_memory_is_named() {
     }
 }
 
-/// What piles up at one server because of the keys, and where the queue has an end.
+/// The estimate includes the queue that a hot key or an overload builds up, unless it is bounded.
 #[test]
-fn queues_are_known_before_they_grow() {
+fn the_estimate_includes_queue_growth() {
     let hot = "policy = 'ring_hash'\nworkload.keys = { uniform = { count = 1 } }\ndrain = '0s'";
-    for (changes, least, most) in [
-        // 2800 a second come for 4 s, and one server of 10 does 400.
+    for (changes, min_bytes, max_bytes) in [
+        // 2,800 req/s arrive for 4 s, all at one of the 10 servers, which completes 400 req/s.
         (hot, 9_600 * 200, 9_600 * 500),
         (&format!("{hot}\nservers.0.backlog = 100"), 0, 180_000),
         (
@@ -48,7 +49,10 @@ fn queues_are_known_before_they_grow() {
             16_000 * 200,
         ),
     ] {
-        let found = memory::estimate(&fleet(changes)).queues_bytes;
-        assert!((least..=most).contains(&found), "{changes}: {found}");
+        let estimate = memory::estimate(&fleet(changes)).queues_bytes;
+        assert!(
+            (min_bytes..=max_bytes).contains(&estimate),
+            "{changes}: {estimate}"
+        );
     }
 }

@@ -1,15 +1,15 @@
-//! Tests of whole runs.
+//! Tests that run whole simulations, their shared helpers, and checks of the source tree.
 
-pub mod behaviour;
+pub mod behavior;
 mod column_docs;
 mod coverage;
-#[expect(dead_code, reason = "`main`")]
+#[expect(dead_code, reason = "the example's `main` is not called here")]
 #[path = "../../examples/digest.rs"]
 mod digest;
 mod exact;
-mod fleets;
 pub mod keys;
 mod memory;
+mod multi_tier;
 mod tidy;
 
 use std::sync::LazyLock;
@@ -19,37 +19,39 @@ use crate::engine::simulation::{Options, simulate};
 use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::model::result::RunResult;
 
-/// Whether statistical tests run at full size: `cargo xtask campaign` asks for it.
+/// Returns true if statistical tests should run at full size, as in `cargo xtask campaign`.
 pub fn is_campaign() -> bool {
     std::env::var_os("LBSIM_CAMPAIGN").is_some()
 }
 
-/// Tests of many cases run only those with this in their name, or with this seed: `LBSIM_CASE=17`.
+/// Returns true if a case should run. Setting `LBSIM_CASE` selects only the cases whose name or
+/// seed contains its value.
 pub fn is_chosen(name: &str) -> bool {
     std::env::var("LBSIM_CASE").map_or(true, |case| name.contains(&case))
 }
 
-/// The cases of `behaviour.toml`, and the fleet that they change.
-static BEHAVIOUR: LazyLock<toml::Table> =
-    LazyLock::new(|| include_str!("behaviour.toml").parse().expect("TOML"));
+/// The contents of `behavior.toml`: the `base` scenario and the cases that modify it.
+static BEHAVIOR: LazyLock<toml::Table> =
+    LazyLock::new(|| include_str!("behavior.toml").parse().expect("TOML"));
 
-/// The fleet with these keys changed.
+/// Parses the base scenario of `behavior.toml` with `changes` applied as overrides.
 fn parse(changes: &[(String, String)]) -> Result<Scenario, String> {
-    let base = BEHAVIOUR["base"].as_table().expect("a table").to_string();
+    let base = BEHAVIOR["base"].as_table().expect("a table").to_string();
     let scenario = Scenario::parse(&base, changes, &|_| Err("no file".to_owned()));
     let scenario = scenario.map_err(|errors| format!("{errors:#?}"))?;
-    assert_survives(&scenario);
+    assert_round_trips(&scenario);
     Ok(scenario)
 }
 
-/// A scenario that is written is read as the same.
-pub fn assert_survives(scenario: &Scenario) {
+/// Asserts that a scenario is unchanged after being written as TOML and parsed again.
+pub fn assert_round_trips(scenario: &Scenario) {
     let text = scenario.to_toml();
-    let again = Scenario::parse(&text, &[], &|_| Err("no file".to_owned()));
-    assert_eq!(again.as_ref(), Ok(scenario), "{text}");
+    let reparsed = Scenario::parse(&text, &[], &|_| Err("no file".to_owned()));
+    assert_eq!(reparsed.as_ref(), Ok(scenario), "{text}");
 }
 
-/// As [`parse`], with a key and its value on each line.
+/// Returns the base scenario of `behavior.toml` with overrides, given as one `key = value` per
+/// line.
 pub fn fleet(changes: &str) -> Scenario {
     let changes = changes
         .lines()
@@ -65,7 +67,7 @@ fn run(scenario: &Scenario) -> RunResult {
     simulate(scenario, 0, 0, Options::default(), &|_| {}).expect("no trace")
 }
 
-/// Recorded arrivals in memory; `Err` stands for a line that cannot be read.
+/// An in-memory trace. An `Err` item represents an unreadable line.
 pub struct Recorded(pub std::vec::IntoIter<Result<TraceRecord, String>>);
 
 impl TraceSource for Recorded {
@@ -74,7 +76,7 @@ impl TraceSource for Recorded {
     }
 }
 
-/// What is always tested: scenario and policy.
+/// The scenario and policy pairs whose digests are checked in every test run.
 const QUICK: [(&str, &str); 11] = [
     ("options", "least_request"),
     ("gossip", "lowest_latency"),
@@ -89,22 +91,23 @@ const QUICK: [(&str, &str); 11] = [
     ("trouble", "prequal"),
 ];
 
-/// A few digests, or all of them with `LBSIM_DIGESTS=all`, as in `cargo xtask campaign`.
+/// Checks a few result digests, or all of them if `LBSIM_DIGESTS` is set, as in `cargo xtask
+/// campaign`.
 #[test]
 fn results_are_those_recorded() {
     let is_quick = std::env::var_os("LBSIM_DIGESTS").is_none();
     let is_tested = |scenario: &str, policy: &str| !is_quick || QUICK.contains(&(scenario, policy));
-    let found = digest::lines(&is_tested);
+    let actual = digest::lines(&is_tested);
     let recorded: Vec<&str> = include_str!("../../digests.tsv").lines().collect();
     let is_new = |line: &&String| !recorded.contains(&line.as_str());
-    let differ: Vec<&String> = found.iter().filter(is_new).collect();
+    let changed: Vec<&String> = actual.iter().filter(is_new).collect();
     assert!(
-        differ.is_empty(),
+        changed.is_empty(),
         "results differ from sim-core/digests.tsv; if they should: \
-         cargo build --workspace --example digest && target/debug/examples/digest > sim-core/digests.tsv\n{differ:#?}"
+         cargo build --workspace --example digest && target/debug/examples/digest > sim-core/digests.tsv\n{changed:#?}"
     );
     assert!(
-        is_quick || found.len() == recorded.len(),
+        is_quick || actual.len() == recorded.len(),
         "cells are missing"
     );
 }

@@ -1,12 +1,12 @@
-//! Rules of the source tree that no lint knows.
+//! Checks rules of the source tree that no lint covers, such as the layering of modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The folders of a crate, floor by floor from the lowest. A folder uses lower floors only.
-const FLOORS: [(&str, &[&[&str]]); 3] = [
+/// The top-level modules of each crate, lowest layer first. A module may use only lower layers.
+const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "sim-core/src/",
         &[
@@ -35,13 +35,14 @@ const FLOORS: [(&str, &[&[&str]]); 3] = [
     ("sim-cli/src/", &[&["terminal"], &["server"], &["commands"]]),
 ];
 
-/// What may not be used although it is lower: servers know nothing of load balancers.
-const HIDDEN: [(&str, &str); 1] = [("server", "policy")];
+/// Imports that are forbidden despite the layering: servers must not depend on policies.
+const FORBIDDEN_IMPORTS: [(&str, &str); 1] = [("server", "policy")];
 
-/// The model is a function of scenario and seed, prints nothing, and says why something cannot fail.
+/// Text that is banned in `sim-core` outside tests. A result depends only on scenario and seed, the
+/// library prints nothing, and `expect` documents why a call cannot fail.
 const BANNED: [&str; 5] = ["std::fs", "std::env", "println!", "dbg!", ".unwrap()"];
 
-/// Unfinished, or a test that does not run. Spelt apart for this file.
+/// Markers of unfinished code or disabled tests. They are split so that this file does not match.
 const UNFINISHED: [&str; 4] = [
     concat!("todo", "!("),
     concat!("unimple", "mented!("),
@@ -49,8 +50,8 @@ const UNFINISHED: [&str; 4] = [
     concat!("#[", "ignore"),
 ];
 
-/// What may stand at the root. Results of a command that was tried there do not.
-const ROOT: &str = ".cargo .ci .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
+/// The entries allowed in the repository root. This catches output that was committed by mistake.
+const ROOT_ENTRIES: &str = ".cargo .ci .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
                     bench-harness clippy.toml data deny.toml docs notebooks sim-cli sim-core xtask";
 
 fn root() -> &'static Path {
@@ -59,12 +60,12 @@ fn root() -> &'static Path {
         .expect("a workspace")
 }
 
-/// All Rust files of the workspace, by path from its root.
+/// Returns the contents of every Rust file in the workspace, keyed by path relative to the root.
 fn sources() -> BTreeMap<String, String> {
     let root = root();
     let crates = ["sim-core", "bench-harness", "sim-cli", "xtask"];
     let mut folders = crates.map(|name| root.join(name)).to_vec();
-    let mut found = BTreeMap::new();
+    let mut sources_by_path = BTreeMap::new();
     while let Some(folder) = folders.pop() {
         let entries = fs::read_dir(folder).expect("a folder");
         for path in entries.map(|entry| entry.expect("a file").path()) {
@@ -73,15 +74,16 @@ fn sources() -> BTreeMap<String, String> {
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let name = path.strip_prefix(root).expect("a file of the workspace");
                 let name = name.to_str().expect("a plain name").to_owned();
-                found.insert(name, fs::read_to_string(&path).expect("a text"));
+                sources_by_path.insert(name, fs::read_to_string(&path).expect("a text"));
             }
         }
     }
-    found
+    sources_by_path
 }
 
-/// Number and text of the lines that are neither comments nor inline tests.
-fn product(source: &str) -> impl Iterator<Item = (usize, &str)> {
+/// Returns the number and text of each line that is neither a comment nor part of an inline test
+/// module.
+fn production_lines(source: &str) -> impl Iterator<Item = (usize, &str)> {
     let starts = ["\n#[cfg(test)]\nmod ", "\n#[cfg(test)]\npub(crate) mod "];
     let tests = starts
         .iter()
@@ -93,14 +95,14 @@ fn product(source: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 #[test]
-fn sources_keep_the_rules() {
+fn sources_are_documented_finished_and_compiled() {
     let sources = sources();
     let modules: BTreeSet<&str> = sources
         .values()
         .flat_map(|source| source.split("mod ").skip(1))
         .filter_map(|rest| rest.split_once(';').map(|(name, _)| name))
         .collect();
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for (path, source) in &sources {
         let name = path
             .rsplit('/')
@@ -108,23 +110,23 @@ fn sources_keep_the_rules() {
             .expect("a name")
             .trim_end_matches(".rs");
         if !source.starts_with("//! ") {
-            wrong.push(format!("{path} does not say what it is"));
+            violations.push(format!("{path} has no `//!` header"));
         }
         if let Some(word) = UNFINISHED.iter().find(|word| source.contains(**word)) {
-            wrong.push(format!("{path} has {word}"));
+            violations.push(format!("{path} has {word}"));
         }
         if path.contains("/src/")
             && !["lib", "main", "mod"].contains(&name)
             && !modules.contains(name)
         {
-            wrong.push(format!("{path} is never compiled"));
+            violations.push(format!("{path} is never compiled"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
-fn only_the_project_stands_at_the_root() {
+fn the_repository_root_has_no_stray_files() {
     let listed = Command::new("git")
         .arg("ls-files")
         .current_dir(root())
@@ -132,52 +134,52 @@ fn only_the_project_stands_at_the_root() {
     let listed = String::from_utf8(listed.map(|output| output.stdout).unwrap_or_default());
     let listed = listed.expect("plain names");
     let names = listed.lines().filter_map(|path| path.split('/').next());
-    let strays: BTreeSet<&str> = names
-        .filter(|name| !ROOT.split(' ').any(|own| own == *name))
+    let unexpected: BTreeSet<&str> = names
+        .filter(|name| !ROOT_ENTRIES.split(' ').any(|allowed| allowed == *name))
         .collect();
-    assert!(strays.is_empty(), "{strays:?}");
+    assert!(unexpected.is_empty(), "{unexpected:?}");
 }
 
 #[test]
-fn folders_use_lower_floors_only() {
-    let mut wrong = Vec::new();
+fn modules_use_only_lower_layers() {
+    let mut violations = Vec::new();
     for (path, source) in &sources() {
-        let of_crate = FLOORS
+        let crate_layers = LAYERS
             .iter()
-            .find_map(|(own, floors)| Some((path.strip_prefix(own)?, floors)));
-        let Some((inside, floors)) = of_crate else {
+            .find_map(|(prefix, layers)| Some((path.strip_prefix(prefix)?, layers)));
+        let Some((inside, layers)) = crate_layers else {
             continue;
         };
         let Some((folder, file)) = inside.split_once('/') else {
             continue;
         };
-        let floor = |folder: &str| floors.iter().position(|floor| floor.contains(&folder));
+        let layer = |folder: &str| layers.iter().position(|layer| layer.contains(&folder));
         let is_test = ["tests.rs", "fixture.rs", "goodness.rs"]
             .iter()
             .any(|end| file.ends_with(end));
         if folder == "tests" || is_test {
             continue;
         }
-        if floor(folder).is_none() {
-            wrong.push(format!("{path} stands on no floor"));
+        if layer(folder).is_none() {
+            violations.push(format!("{path} is not assigned to a layer"));
         }
-        for (number, line) in product(source) {
+        for (number, line) in production_lines(source) {
             for used in line.split("crate::").skip(1) {
                 let used = used
                     .split(|c: char| !c.is_ascii_lowercase())
                     .next()
                     .expect("a name");
                 let pair = (folder, used);
-                let is_lower = floor(used) < floor(folder) && !HIDDEN.contains(&pair);
-                if used != folder && floor(used).is_some() && !is_lower {
-                    wrong.push(format!("{path}:{number}: {folder} uses {used}"));
+                let is_lower = layer(used) < layer(folder) && !FORBIDDEN_IMPORTS.contains(&pair);
+                if used != folder && layer(used).is_some() && !is_lower {
+                    violations.push(format!("{path}:{number}: {folder} uses {used}"));
                 }
             }
             let banned = BANNED.iter().filter(|_| path.starts_with("sim-core"));
             if let Some(banned) = banned.into_iter().find(|banned| line.contains(**banned)) {
-                wrong.push(format!("{path}:{number}: {banned}"));
+                violations.push(format!("{path}:{number}: {banned}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }

@@ -1,5 +1,7 @@
-//! `cargo xtask site`: the web site, a folder of static files in `target/site`. It has the page of `lbsim ui` with the program
-//! inside, and the documentation. With the argument `test` it is built sooner, and is slow.
+//! Builds the static website in `target/site`, for `cargo xtask site`.
+//!
+//! The site consists of the `lbsim ui` page, the simulator compiled to WebAssembly, and the
+//! documentation. The argument `test` selects an unoptimized build, which compiles faster.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -12,18 +14,20 @@ use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
 use serde_json::Value;
 
 const TARGET: &str = "wasm32-wasip1";
-/// A package of npm.
-const UNPACKER: &str = "xz-decompress@0.2.3";
-/// Folders with pages; those below them have none.
-const FOLDERS: [&str; 4] = ["", "docs", "data", "notebooks"];
-const DOCUMENT: &str = include_str!("../../site/document.html");
-/// Scripts that only the site has, and what they may do: load from the site, and compile the program.
-const ENGINE: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"program.js\">";
-const POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
+/// The npm package that decompresses the WebAssembly module in the browser.
+const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
+/// Directories whose Markdown files and notebooks become pages. Subdirectories are not searched.
+const PAGE_DIRECTORIES: [&str; 4] = ["", "docs", "data", "notebooks"];
+const PAGE_TEMPLATE: &str = include_str!("../../site/document.html");
+/// Script tags that load the WebAssembly engine, followed by the page's own script tag.
+const ENGINE_SCRIPTS: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"program.js\">";
+/// A content security policy that allows loading from the site itself and compiling WebAssembly.
+const SECURITY_POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
      connect-src 'self' data:; img-src 'self' data:; style-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'\">\n\
      <title>";
-/// What a chat shows of a link. The fleet in it stands behind `#`, which no server gets: so it is the same for all.
-const PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a crash test for load balancing\">\n\
+/// Link preview tags. They are the same for every shared link, because the scenario is in the URL
+/// fragment, which is never sent to the server.
+const LINK_PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a crash test for load balancing\">\n\
      <meta property=\"og:description\" content=\"Watch an accident hit a fleet of servers, and the line of configuration that helps.\">\n\
      <meta property=\"og:image\" content=\"ADDRESSdocs/figures/site.png\">\n\
      <meta name=\"twitter:card\" content=\"summary_large_image\">\n";
@@ -43,7 +47,7 @@ fn main() -> Result<()> {
         fs::remove_dir_all(site)?;
     }
     fs::create_dir_all(site)?;
-    program(root, site, is_test)?;
+    build_wasm(root, site, is_test)?;
     for path in files(
         root,
         &[
@@ -59,59 +63,60 @@ fn main() -> Result<()> {
         )?;
     }
     let page = fs::read_to_string(root.join("sim-cli/web/src/assets/page.html"))?;
-    // Chats want the whole address of a picture; only who publishes the site knows it.
-    let address = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
-    let head = PREVIEW.replace("ADDRESS", &address.unwrap_or_default()) + POLICY;
+    // Link previews need the image's absolute URL, which only the publisher of the site knows.
+    let site_url = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
+    let head = LINK_PREVIEW.replace("ADDRESS", &site_url.unwrap_or_default()) + SECURITY_POLICY;
     let page = page
-        .replace("<script src=\"program.js\">", ENGINE)
+        .replace("<script src=\"program.js\">", ENGINE_SCRIPTS)
         .replace("<title>", &head);
     fs::write(site.join("index.html"), page)?;
     Pages {
         root,
         site,
-        paths: files(root, &FOLDERS, ["md", "ipynb"])?,
+        paths: files(root, &PAGE_DIRECTORIES, ["md", "ipynb"])?,
     }
     .write()?;
     println!("{} is made: any web server can serve it", site.display());
     Ok(())
 }
 
-/// The program, packed, and what unpacks it: gzip, which browsers have, leaves it a third larger.
-fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
-    // A test shows a few seconds: building the program takes longer than it runs.
+/// Builds the WebAssembly module, compresses it with xz, and fetches the decompressor. Browsers
+/// support gzip natively, but its output is a third larger.
+fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
+    // Tests simulate only a few seconds, so build time matters more than run time.
     let (profile, folder) = if is_test {
         ("dev --config profile.dev.opt-level=0", "debug")
     } else {
         ("web", "web")
     };
     let target = root.join("target");
-    let program = target.join(TARGET).join(folder).join("lbsim-web.wasm");
+    let wasm = target.join(TARGET).join(folder).join("lbsim-web.wasm");
     run(
         root,
         &format!("cargo build --locked --profile {profile} --package lbsim-web --target {TARGET}"),
     )?;
-    // What unpacks it knows this check only.
     let level = if is_test { "0" } else { "9e" };
-    // WebAssembly has no alignment.
+    // `pb=0` because WebAssembly code is not aligned.
     let method = format!("--lzma2=preset={level},pb=0,lc=4");
+    // The decompressor supports only the CRC32 check.
     run(
         root,
         &format!(
             "xz {method} --check=crc32 --keep --force {}",
-            program.display()
+            wasm.display()
         ),
     )?;
-    let packed = program.with_extension("wasm.xz");
+    let compressed = wasm.with_extension("wasm.xz");
     println!(
         "the program is {} bytes compressed",
-        packed.metadata()?.len()
+        compressed.metadata()?.len()
     );
-    fs::rename(packed, site.join("lbsim.wasm.xz"))?;
-    run(&target, &format!("npm pack --silent {UNPACKER}"))?;
+    fs::rename(compressed, site.join("lbsim.wasm.xz"))?;
+    run(&target, &format!("npm pack --silent {XZ_PACKAGE}"))?;
     let file = "package/dist/package/xz-decompress.min.js";
     run(
         &target,
-        &format!("tar xzf {}.tgz {file}", UNPACKER.replace('@', "-")),
+        &format!("tar xzf {}.tgz {file}", XZ_PACKAGE.replace('@', "-")),
     )?;
     fs::rename(target.join(file), site.join("xz.js"))?;
     Ok(())
@@ -120,7 +125,7 @@ fn program(root: &Path, site: &Path, is_test: bool) -> Result<()> {
 fn run(folder: &Path, command: &str) -> Result<()> {
     let mut words = command.split(' ');
     let mut program = Command::new(words.next().expect("a program"));
-    // Code for browsers need not please clippy, which may look at the rest (.ci/run).
+    // .ci/run sets Clippy as the compiler wrapper, but the WebAssembly build is not linted.
     program
         .args(words)
         .current_dir(folder)
@@ -132,8 +137,8 @@ fn run(folder: &Path, command: &str) -> Result<()> {
     }
 }
 
-/// The files in these folders that end so, as paths from the root.
-fn files(root: &Path, folders: &[&str], endings: [&str; 2]) -> Result<BTreeSet<PathBuf>> {
+/// Returns the files in `folders` that have one of `extensions`, relative to `root`.
+fn files(root: &Path, folders: &[&str], extensions: [&str; 2]) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for folder in folders {
         for entry in fs::read_dir(root.join(folder))? {
@@ -141,27 +146,27 @@ fn files(root: &Path, folders: &[&str], endings: [&str; 2]) -> Result<BTreeSet<P
         }
     }
     files.retain(|path| {
-        endings
+        extensions
             .iter()
-            .any(|ending| path.extension() == Some(ending.as_ref()))
+            .any(|extension| path.extension() == Some(extension.as_ref()))
     });
     Ok(files)
 }
 
-/// Markdown files and notebooks of the repository as pages, each at its place.
+/// Converts Markdown files and notebooks to HTML pages, keeping their directory structure.
 struct Pages<'a> {
     root: &'a Path,
     site: &'a Path,
-    /// Paths from the root of the repository.
+    /// Source files, relative to the repository root.
     paths: BTreeSet<PathBuf>,
 }
 
 impl Pages<'_> {
-    /// The file that a page names, as a path from the root.
-    fn named(&self, page: &Path, file: &str) -> Result<PathBuf> {
-        let found = self.root.join(page).with_file_name(file).canonicalize();
-        let found = found.map_err(|error| format!("{}: {file}: {error}", page.display()))?;
-        Ok(found.strip_prefix(self.root)?.to_owned())
+    /// Resolves a link in `page` to a path relative to the repository root.
+    fn resolve(&self, page: &Path, file: &str) -> Result<PathBuf> {
+        let resolved = self.root.join(page).with_file_name(file).canonicalize();
+        let resolved = resolved.map_err(|error| format!("{}: {file}: {error}", page.display()))?;
+        Ok(resolved.strip_prefix(self.root)?.to_owned())
     }
 
     fn write(&self) -> Result<()> {
@@ -173,48 +178,49 @@ impl Pages<'_> {
                 self.body(path, &text)?
             };
             let title = title(&body);
-            let up = up(path);
-            let document = DOCUMENT
+            let up = root_url(path);
+            let document = PAGE_TEMPLATE
                 .replace("UP", &up)
                 .replace("TITLE", &title)
                 .replace("BODY", &body);
-            let file = self.site.join(address(path));
+            let file = self.site.join(page_path(path));
             fs::create_dir_all(file.parent().expect("a folder"))?;
             fs::write(file, document)?;
         }
         Ok(())
     }
 
-    /// The page of a Markdown text. Headings get the names that links use elsewhere.
+    /// Renders Markdown as HTML, rewriting links and copying images. Headings get GitHub's anchors.
     fn body(&self, path: &Path, text: &str) -> Result<String> {
         let mut events: Vec<Event> = Parser::new_ext(text, Options::ENABLE_TABLES).collect();
-        let mut open = Vec::new();
-        for at in 0..events.len() {
-            let name = matches!(events[at], Event::Start(Tag::Heading { .. })).then(|| {
-                let inside = events[at..]
+        // For each open link, whether it is kept.
+        let mut open_links = Vec::new();
+        for index in 0..events.len() {
+            let name = matches!(events[index], Event::Start(Tag::Heading { .. })).then(|| {
+                let inside = events[index..]
                     .iter()
                     .take_while(|event| !matches!(event, Event::End(TagEnd::Heading(_))));
                 let words = inside.filter_map(|event| match event {
                     Event::Text(text) | Event::Code(text) => Some(&**text),
                     _ => None,
                 });
-                heading_name(&words.collect::<String>())
+                heading_anchor(&words.collect::<String>())
             });
-            match &mut events[at] {
+            match &mut events[index] {
                 Event::Start(Tag::Heading { id, .. }) => *id = name.map(CowStr::from),
                 Event::Start(Tag::Link { dest_url, .. }) => {
                     let target = self.target(path, dest_url)?;
-                    open.push(target.is_some());
+                    open_links.push(target.is_some());
                     match target {
                         Some(target) => *dest_url = target.into(),
-                        None => events[at] = nothing(),
+                        None => events[index] = empty_event(),
                     }
                 }
-                Event::End(TagEnd::Link) if open.pop() == Some(false) => {
-                    events[at] = nothing();
+                Event::End(TagEnd::Link) if open_links.pop() == Some(false) => {
+                    events[at] = empty_event();
                 }
                 Event::Start(Tag::Image { dest_url, .. }) => {
-                    let image = self.named(path, dest_url)?;
+                    let image = self.resolve(path, dest_url)?;
                     let copy = self.site.join(&image);
                     fs::create_dir_all(copy.parent().expect("a folder"))?;
                     fs::copy(self.root.join(&image), copy)?;
@@ -227,16 +233,20 @@ impl Pages<'_> {
         Ok(body)
     }
 
-    /// Where a link leads on the site; `None`: what it names is not there. Scenarios are shown by the program.
+    /// Returns a link's URL on the site, or `None` if its target is not published. Links to bundled
+    /// scenarios open them in the simulator.
     fn target(&self, from: &Path, link: &str) -> Result<Option<String>> {
         if link.contains("://") || link.starts_with('#') {
             return Ok(Some(link.to_owned()));
         }
-        let (file, part) = link.split_at(link.find('#').unwrap_or(link.len()));
-        let path = self.named(from, file)?;
-        let up = up(from);
+        let (file, fragment) = link.split_at(link.find('#').unwrap_or(link.len()));
+        let path = self.resolve(from, file)?;
+        let up = root_url(from);
         if self.paths.contains(&path) {
-            return Ok(Some(format!("{up}{}{part}", address(&path).display())));
+            return Ok(Some(format!(
+                "{up}{}{fragment}",
+                page_path(&path).display()
+            )));
         }
         let sample = path
             .strip_prefix("data/scenarios")
@@ -245,17 +255,17 @@ impl Pages<'_> {
         Ok(sample.map(|name| format!("{up}#sample.{}", name.display())))
     }
 
-    /// A notebook: its text and its results. What computes them can be unfolded.
+    /// Renders a notebook as HTML, with its code cells collapsed.
     fn notebook(&self, path: &Path, text: &str) -> Result<String> {
         let notebook: Value = serde_json::from_str(text)?;
         let mut body = String::new();
         for cell in notebook["cells"].as_array().into_iter().flatten() {
-            let source = joined(&cell["source"]);
+            let source = join_lines(&cell["source"]);
             if cell["cell_type"] == "markdown" {
                 body += &self.body(path, &source)?;
                 continue;
             }
-            let code = escaped(&source);
+            let code = escape_html(&source);
             writeln!(
                 body,
                 "<details><summary>Code</summary><pre><code>{code}</code></pre></details>"
@@ -265,7 +275,10 @@ impl Pages<'_> {
                 let image = data["image/png"]
                     .as_str()
                     .map(|image| image.replace('\n', ""));
-                let (table, text) = (joined(&data["text/html"]), joined(&data["text/plain"]));
+                let (table, text) = (
+                    join_lines(&data["text/html"]),
+                    join_lines(&data["text/plain"]),
+                );
                 match image {
                     Some(png) => {
                         writeln!(
@@ -277,7 +290,7 @@ impl Pages<'_> {
                     None => writeln!(
                         body,
                         "<pre>{}</pre>",
-                        escaped(&(text + &joined(&output["text"])))
+                        escape_html(&(text + &join_lines(&output["text"])))
                     )?,
                 }
             }
@@ -286,24 +299,24 @@ impl Pages<'_> {
     }
 }
 
-/// A text of a notebook: a list of lines, or one text.
-fn joined(text: &Value) -> String {
+/// Returns a notebook's text field, which is either a string or a list of lines.
+fn join_lines(text: &Value) -> String {
     let lines = text
         .as_array()
         .map(|lines| lines.iter().filter_map(Value::as_str).collect());
     lines.unwrap_or_else(|| text.as_str().unwrap_or_default().to_owned())
 }
 
-fn escaped(text: &str) -> String {
+fn escape_html(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
-fn nothing() -> Event<'static> {
+fn empty_event() -> Event<'static> {
     Event::Text(CowStr::Borrowed(""))
 }
 
-/// Where a page of the repository stands on the site.
-fn address(page: &Path) -> PathBuf {
+/// Returns the path of the HTML file that is generated from `page`.
+fn page_path(page: &Path) -> PathBuf {
     let is_index = page.ends_with("README.md") && page != Path::new("README.md");
     if is_index {
         page.with_file_name("index.html")
@@ -312,8 +325,8 @@ fn address(page: &Path) -> PathBuf {
     }
 }
 
-/// From a page to the root of the site.
-fn up(page: &Path) -> String {
+/// Returns the relative URL from `page` to the root of the site.
+fn root_url(page: &Path) -> String {
     let folders = page.components().count() - 1;
     if folders == 0 {
         "./".to_owned()
@@ -322,8 +335,8 @@ fn up(page: &Path) -> String {
     }
 }
 
-/// As GitHub names headings.
-fn heading_name(text: &str) -> String {
+/// Returns the anchor that GitHub generates for a heading.
+fn heading_anchor(text: &str) -> String {
     let kept = text.to_lowercase();
     let kept = kept
         .chars()
@@ -331,13 +344,13 @@ fn heading_name(text: &str) -> String {
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-/// The title of a page: its first heading.
+/// Returns the text of a page's first heading.
 fn title(body: &str) -> String {
     let heading = body
         .split_once("<h1")
         .and_then(|(_, rest)| rest.split_once('>')?.1.split_once("</h1>"));
     let text = heading.map_or("lbsim", |(text, _)| text);
-    // Without elements such as `<code>`.
+    // Strip tags such as `<code>`.
     text.split('<')
         .map(|part| part.rsplit('>').next().unwrap_or_default())
         .collect()

@@ -7,12 +7,12 @@ use crate::base::time::SECOND;
 use crate::config::MembershipConfig;
 use crate::model::result::{Counts, MemberCounts};
 use crate::report::columns::*;
-use crate::tests::behaviour::value;
+use crate::tests::behavior::value;
 
 /// A value that must not be known.
 const UNKNOWN: f64 = f64::NAN;
 
-/// Compares values of the fixture after a change; their names are as in `tests/behaviour.toml`.
+/// Compares values of the fixture after a change; their names are as in `tests/behavior.toml`.
 fn check(change: impl Fn(&mut Scenario, &mut RunResult), expected: &[(&str, f64)]) {
     let (mut scenario, mut result) = (fixture::scenario(), fixture::result());
     change(&mut scenario, &mut result);

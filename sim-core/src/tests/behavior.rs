@@ -1,4 +1,4 @@
-//! Runs the cases of `behaviour.toml`, whose head explains them.
+//! Runs the cases in `behavior.toml`. The comment at the top of that file describes its format.
 
 use rayon::prelude::*;
 use toml::{Table, Value};
@@ -13,36 +13,36 @@ use crate::report::results::{Figures, Place};
 
 #[test]
 fn fleets_behave_as_described() {
-    let mut cases = super::BEHAVIOUR.clone();
+    let mut cases = super::BEHAVIOR.clone();
     cases.remove("base");
     cases.retain(|name, _| super::is_chosen(name));
-    assert!(!cases.is_empty(), "no case has this in its name");
+    assert!(!cases.is_empty(), "no case name contains LBSIM_CASE");
     let cases: Vec<(String, Value)> = cases.into_iter().collect();
     let check = |(name, case)| -> Vec<String> {
         check(table(case))
             .into_iter()
-            .map(|wrong| format!("{name}:\n    {wrong}"))
+            .map(|failures| format!("{name}:\n    {failures}"))
             .collect()
     };
-    let wrong: Vec<String> = cases
+    let failures: Vec<String> = cases
         .into_par_iter()
         .with_max_len(1)
         .flat_map_iter(check)
         .collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 fn table(value: Value) -> Table {
     value.try_into().expect("a table")
 }
 
-/// What is not as the case says.
+/// Runs a case and returns a message for each expectation that it violates.
 fn check(mut case: Table) -> Vec<String> {
     if case.remove("campaign").is_some() && !super::is_campaign() {
         return Vec::new();
     }
     if case.get("policy").and_then(Value::as_str) == Some("all") {
-        // One of them balances connections only.
+        // `pick_first` is skipped because it balances connections, not requests.
         let names = POLICIES
             .iter()
             .map(|(name, _)| *name)
@@ -56,10 +56,10 @@ fn check(mut case: Table) -> Vec<String> {
         Some(Value::Array(variants)) => variants,
         _ => vec![Value::Table(Table::new())],
     };
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for variant in variants {
-        let what = variant.to_string();
-        // In order of their names, so that a path into a key comes after the key.
+        let variant_text = variant.to_string();
+        // Keys are sorted by name, so a dotted path is applied after the table that contains it.
         let changes = case.clone().into_iter().chain(table(variant));
         let changes: Vec<_> = changes
             .map(|(key, value)| (key, value.to_string()))
@@ -70,47 +70,52 @@ fn check(mut case: Table) -> Vec<String> {
         ) {
             (Ok(scenario), None) => {
                 for (window, metrics) in &expected {
-                    let found = check_window(&scenario, window, &table(metrics.clone()));
-                    wrong.extend(
-                        found
+                    let violations = check_window(&scenario, window, &table(metrics.clone()));
+                    failures.extend(
+                        violations
                             .iter()
-                            .map(|found| format!("{window}: {found} {what}")),
+                            .map(|violation| format!("{window}: {violation} {variant_text}")),
                     );
                 }
             }
             (Err(error), Some(part)) if error.contains(part) => {}
-            (outcome, _) => wrong.push(format!("{:?} {what}", outcome.map(|_| "accepted"))),
+            (outcome, _) => {
+                failures.push(format!("{:?} {variant_text}", outcome.map(|_| "accepted")))
+            }
         }
     }
-    wrong
+    failures
 }
 
-/// Measures from the first to the second time of `window`. Faults after it have no part in it.
+/// Runs the scenario with `window` (such as `1s..2s`) as its measurement window, and returns the
+/// violated expectations. Faults that start after the window are removed.
 fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<String> {
     let time = |text| humantime::parse_duration(text).expect("a time").as_nanos() as Nanos;
     let (from, to) = window.split_once("..").expect("a window");
-    let mut part = Scenario {
+    let mut windowed = Scenario {
         warmup_ns: time(from),
         duration_ns: time(to),
         ..scenario.clone()
     };
-    part.faults.retain(|fault| fault.at_ns < part.duration_ns);
-    let mut wrong = Vec::new();
-    for (number, policy) in part.policies.iter().map(PolicyConfig::name).enumerate() {
-        let result = simulate(&part, number, 0, Options::default(), &|_| {}).expect("no trace");
+    windowed
+        .faults
+        .retain(|fault| fault.at_ns < windowed.duration_ns);
+    let mut failures = Vec::new();
+    for (number, policy) in windowed.policies.iter().map(PolicyConfig::name).enumerate() {
+        let result = simulate(&windowed, number, 0, Options::default(), &|_| {}).expect("no trace");
         let mut compare = |name: &str, bound: &Value| {
             let bound = bound
                 .as_str()
                 .map_or_else(|| bound.to_string(), str::to_owned);
-            let found = value(&part, &result, name);
-            if !holds(found, &bound, |name| value(&part, &result, name)) {
-                wrong.push(format!("{policy}: {name} is {found:?}, not {bound}"));
+            let actual = value(&windowed, &result, name);
+            if !satisfies(actual, &bound, |name| value(&windowed, &result, name)) {
+                failures.push(format!("{policy}: {name} is {actual:?}, not {bound}"));
             }
         };
         for (name, bound) in expected {
             match bound {
-                Value::Table(of_policy) if name == policy => {
-                    of_policy
+                Value::Table(policy_bounds) if name == policy => {
+                    policy_bounds
                         .iter()
                         .for_each(|(name, bound)| compare(name, bound));
                 }
@@ -119,10 +124,11 @@ fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<Stri
             }
         }
     }
-    wrong
+    failures
 }
 
-/// `ok`, or of a part `server[0].picks`, or the sum over `server[0..5].picks`.
+/// Looks up a value by name: a metric (`ok`), a column of one server, node or sample
+/// (`server[0].picks`), or the sum over a range (`server[0..5].picks`).
 pub fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64> {
     let Some((part, column)) = name.split_once("].") else {
         if let Some(place) = Place::of(scenario, name).filter(|_| name.contains('.')) {
@@ -149,21 +155,22 @@ pub fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64>
     ids.map(|id| (column.get)(scenario, result, id)).sum()
 }
 
-fn holds(found: Option<f64>, bound: &str, metric: impl Fn(&str) -> Option<f64>) -> bool {
-    let Some(found) = found else {
+/// Returns true if `actual` satisfies `bound`, such as `"> 1"`, `"1..2"` or the name of a metric.
+fn satisfies(actual: Option<f64>, bound: &str, metric: impl Fn(&str) -> Option<f64>) -> bool {
+    let Some(actual) = actual else {
         return bound == "unknown";
     };
     let number = |text: &str| {
         let text = text.trim();
         text.parse().ok().or_else(|| metric(text)).expect("a value")
     };
-    let equal = |bound: f64| (found - bound).abs() <= 1e-9 * bound.abs();
-    if let Some((least, most)) = bound.split_once("..") {
-        return (number(least)..=number(most)).contains(&found);
+    let equal = |bound: f64| (actual - bound).abs() <= 1e-9 * bound.abs();
+    if let Some((min, max)) = bound.split_once("..") {
+        return (number(min)..=number(max)).contains(&actual);
     }
     match bound.split_at(1) {
-        (">", bound) => found > number(bound),
-        ("<", bound) => found < number(bound),
+        (">", bound) => actual > number(bound),
+        ("<", bound) => actual < number(bound),
         _ => bound != "unknown" && equal(number(bound)),
     }
 }
