@@ -47,8 +47,8 @@ use crate::node::name_service;
 use crate::node::partitions::Links;
 use crate::node::peer_messages::{Letter, Payload, Postage};
 use crate::node::reachable::ActualState;
+use crate::node::roster::{Destination, NodeStatuses};
 use crate::node::sessions::tell_clients;
-use crate::node::statuses::{Destination, NodeStatuses};
 use crate::node::traffic::Arrival;
 use crate::server::{Meters, Snapshot};
 

@@ -25,8 +25,8 @@ use crate::node::name_service;
 use crate::node::peer_messages::PeerOutbox;
 use crate::node::requests::budget::Budget;
 use crate::node::requests::hedge_delay::HedgeDelay;
+use crate::node::roster::NodeStatuses;
 use crate::node::sessions::{LastServers, SessionNotes};
-use crate::node::statuses::NodeStatuses;
 use crate::node::traffic::Traffic;
 use crate::policy::view::{Candidates, Freshness, View};
 use crate::policy::{SelectionIndex, fallback, tie_step};
@@ -163,7 +163,7 @@ impl<'a> Node<'a> {
     pub fn merge_announcements(&mut self, announcements: &[Report]) {
         for announcement in announcements {
             if self.view.merge(announcement) {
-                let server = ServerId(report.server);
+                let server = ServerId(announcement.server);
                 self.index.on_report(server, &self.view.states[server]);
             }
         }

@@ -21,7 +21,7 @@ fn fleets_behave_as_described() {
     let check = |(name, case)| -> Vec<String> {
         check(table(case))
             .into_iter()
-            .map(|failures| format!("{name}:\n    {failures}"))
+            .map(|failure| format!("{name}:\n    {failure}"))
             .collect()
     };
     let failures: Vec<String> = cases

@@ -217,7 +217,7 @@ impl Pages<'_> {
                     }
                 }
                 Event::End(TagEnd::Link) if open_links.pop() == Some(false) => {
-                    events[at] = empty_event();
+                    events[index] = empty_event();
                 }
                 Event::Start(Tag::Image { dest_url, .. }) => {
                     let image = self.resolve(path, dest_url)?;
