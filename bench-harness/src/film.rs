@@ -31,16 +31,16 @@ use std::sync::mpsc::sync_channel;
 use std::thread::{self, ScopedJoinHandle};
 
 use serde::Serialize;
+use serde_json::Value;
 use sim_core::base::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::{ConfigError, Scenario};
 use sim_core::engine::simulation::RunError;
 use sim_core::model::result::{Frame, Outcome};
-use sim_core::report::columns::METRICS;
 use sim_core::report::results::{Figures, Point, Run};
 
 use self::header::{Header, Timeline};
 use crate::execute::{Executor, FrameSink, Job, OpenTrace, on_threads};
-use crate::json::{self, PointSummary};
+use crate::json;
 
 /// With at least this many servers, frames are twice as long.
 const MANY_SERVERS: u32 = 100;
@@ -69,6 +69,8 @@ pub struct Film<'a> {
     pub traces: &'a OpenTrace<'a>,
     /// If set, only the frames and results of the policy with this index are written.
     pub run: Option<usize>,
+    /// Converts the results of a policy to JSON for the last line.
+    pub summarize: fn(&Point) -> Value,
 }
 
 /// The last line of an animation.
@@ -76,7 +78,7 @@ pub struct Film<'a> {
 #[serde(rename_all = "snake_case")]
 enum Trailer {
     /// The results of each run.
-    Sides(Vec<PointSummary>),
+    Sides(Vec<Value>),
     /// The reason why the animation ended early.
     Error(String),
 }
@@ -173,7 +175,7 @@ pub fn write(film: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io
 }
 
 /// The results of one policy, or `None` if its run was stopped.
-type RunOutcome = Result<Option<PointSummary>, RunError>;
+type RunOutcome = Result<Option<Value>, RunError>;
 /// Receives the encoded records of a run. Returning false stops the run.
 type RecordSink<'a> = dyn FnMut(Vec<u8>) -> bool + Send + 'a;
 
@@ -236,7 +238,7 @@ fn simulate(
             runs: vec![run],
             ..Point::new(scenario, policy, String::new())
         };
-        PointSummary::new(&point, &METRICS.iter().collect::<Vec<_>>())
+        (film.summarize)(&point)
     }))
 }
 
@@ -270,10 +272,10 @@ fn encode(frame: &Frame) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use sim_core::report::MetricId;
     use std::sync::atomic::Ordering::Relaxed;
     use std::time::Duration;
 
-    use serde_json::Value;
     use sim_core::config::PolicyConfig;
 
     use super::*;
@@ -292,6 +294,7 @@ mod tests {
             toml: "",
             traces: &|_| Err("there is none".to_owned()),
             run: None,
+            summarize: |point| point.by_fleet(MetricId::Arrived).into(),
         }
     }
 
@@ -355,9 +358,7 @@ mod tests {
             rest = &rest[frame_bytes..];
         }
         let last: Value = serde_json::from_slice(rest).expect("JSON");
-        let front = &last["sides"][0];
-        let totals = [front, &front["fleets"]["database"]];
-        let totals = totals.map(|fleet| fleet["metrics"]["arrived"]["mean"].as_f64());
+        let totals = [0, 1].map(|tier| last["sides"][0][tier].as_f64());
         assert_eq!(arrived.map(|count| Some(f64::from(count))), totals);
         assert!(arrived[1] > arrived[0] * 5 / 4, "{arrived:?}");
     }

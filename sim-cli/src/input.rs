@@ -112,6 +112,7 @@ impl Given {
             toml: &self.text,
             traces: &traces,
             run: None,
+            summarize: lbsim_render::json::point::with_all_metrics,
         };
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         let written = film::error(scenario).is_none()

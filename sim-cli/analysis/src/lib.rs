@@ -12,6 +12,9 @@
 
 pub mod assertions;
 pub mod comparison;
+pub mod dependencies;
+pub mod diagnosis;
+pub mod limits;
 pub mod run;
 pub mod scenario;
 pub mod wizard;

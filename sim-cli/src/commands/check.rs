@@ -79,7 +79,10 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
         if !args.json {
             return Err(errors::failure(base, file, errors));
         }
-        print(&format!("{}\n", errors::json(base, file, errors)))?;
+        print(&format!(
+            "{}\n",
+            lbsim_render::json::errors::document(base, file, errors)
+        ))?;
         Ok(ExitCode::from(EXIT_BAD_INPUT))
     };
     let input = match args.scenario.open() {

@@ -15,7 +15,7 @@ use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::metrics;
 use lbsim_render::html;
 use lbsim_render::json::run as json;
-use lbsim_render::text::run as summary;
+use lbsim_render::text::run::{self as summary, MetricSelection};
 use serde::Serialize;
 use sim_core::config::{Scenario, TraceConfig};
 
@@ -134,6 +134,11 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         let film = |scenario: &Scenario| input.film(scenario, args.threads);
         html::write(html, &results, &notes, ranking_metric, None, Some(&film))?;
     }
+    let selection = match &requested_metrics[..] {
+        [] if args.all => MetricSelection::All,
+        [] => MetricSelection::Relevant,
+        named => MetricSelection::Named(named),
+    };
     let text = if *json {
         format!("{}\n", json::result_json(&results, &checks, &skipped))
     } else if *quiet {
@@ -158,7 +163,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         };
         headline
             + &variants
-            + &summary::text(&results, &checks, &skipped, &requested_metrics, args.all)
+            + &summary::text(&results, &checks, &skipped, selection)
             + &format!("\n{end}\n")
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;

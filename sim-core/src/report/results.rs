@@ -14,7 +14,8 @@ use crate::base::statistics::{
     CONFIDENCE, Interval, PairedDifference, mean_interval, paired_difference, pairs,
 };
 use crate::base::text::unique;
-use crate::config::{FleetBehind, PolicyConfig, Scenario};
+use crate::base::time::seconds;
+use crate::config::{FleetBehind, PolicyConfig, Scenario, USUAL};
 use crate::model::result::{KindResult, Outcome, RunResult};
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
@@ -333,6 +334,16 @@ impl Point {
 
     pub fn is_steady(&self) -> bool {
         self.verdict().is_some_and(Verdict::is_steady)
+    }
+
+    /// Returns the share of requests that failed or missed one of `workload.goals`, or `None` if
+    /// there are no goals. With several request kinds, only the default kind counts.
+    pub fn late_share(&self) -> Option<f64> {
+        self.scenario.workload.goals?;
+        let window = self.scenario.window();
+        let mean = |id: MetricId| self.mean(id.in_scope(USUAL)).or_else(|| self.mean(id));
+        let on_time = mean(MetricId::GoodputPerS)? * seconds(window.end - window.start);
+        Some((1.0 - on_time / mean(MetricId::Arrived)?).max(0.0))
     }
 
     /// Latencies of all runs that have details.

@@ -47,7 +47,8 @@ const LOAD_LOW: f64 = 0.8;
 /// Utilisation above which servers have no time left.
 pub const BUSY: f64 = 0.95;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Verdict {
     Stable,
     Failing,

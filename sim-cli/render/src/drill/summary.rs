@@ -147,7 +147,7 @@ pub fn worst(drill: &Drill) -> String {
             let what = if calm.is_steady() {
                 figures(calm)
             } else {
-                calm.status()
+                crate::text::diagnosis::status(calm)
             };
             format!("The fleet does badly while nothing happens ({what}).")
         }

@@ -1,22 +1,23 @@
-//! The errors in a scenario or sweep file: for people the line, the wrong text underlined, and a fix; for programs JSON.
+//! Formats the errors in a scenario or sweep file as rustc does, with the source line, an underline
+//! and a suggested fix.
 
 use std::ops::Range;
 use std::path::Path;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
-use serde_json::{Value, json};
 use sim_core::config::{ConfigError, Origin};
 
 use super::number;
 use crate::error::{CliError, EXIT_BAD_INPUT};
 
-/// Width of the output [characters].
+/// Width of the output, in characters.
 const WIDTH: usize = 100;
 
 /// The path of a file as the user would write it, and its content.
 pub type Source<'a> = (&'a Path, &'a str);
 
-/// All errors of a `sweep` file and its `base`; for a scenario, both are the same file.
+/// Formats the errors in a `sweep` file and its `base` scenario. For a single scenario, pass the
+/// same file twice.
 pub fn failure(base: Source, sweep: Source, errors: &[ConfigError]) -> CliError {
     let texts: String = errors
         .iter()
@@ -29,42 +30,12 @@ pub fn failure(base: Source, sweep: Source, errors: &[ConfigError]) -> CliError 
     }
 }
 
-/// The same errors as `{"errors": [...]}`. Lines and columns (characters) count from 1, and ends are excluded; `null` if
-/// an error has no place in a file.
-pub fn json(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
-    let error = |error: &ConfigError| {
-        let (file, text) = source(base, sweep, error);
-        let in_file = !matches!(error.origin, Origin::Override(_));
-        let span = error
-            .span
-            .as_ref()
-            .filter(|_| in_file)
-            .map(|span| visible(text, span));
-        let start = span.as_ref().map(|span| place(text, span.start));
-        let end = span.map(|span| place(text, span.end));
-        json!({
-            "file": file.to_string_lossy(),
-            "line": start.map(|(line, _)| line),
-            "column": start.map(|(_, column)| column),
-            "end_line": end.map(|(line, _)| line),
-            "end_column": end.map(|(_, column)| column),
-            "text": error.to_string(),
-            "allowed": error.allowed,
-            "fix": error.fix,
-        })
-    };
-    json!({ "errors": errors.iter().map(error).collect::<Vec<_>>() })
-}
-
-/// Line and column of a byte.
-fn place(text: &str, at: usize) -> (usize, usize) {
-    let before = text.get(..at).unwrap_or(text);
-    let line = before.rsplit('\n').next().unwrap_or_default();
-    (before.matches('\n').count() + 1, line.chars().count() + 1)
-}
-
-/// The text that an error is in.
-fn source<'a>(base: Source<'a>, sweep: Source<'a>, error: &'a ConfigError) -> Source<'a> {
+/// Returns the file or `--set` argument that contains an error.
+pub(crate) fn source_of<'a>(
+    base: Source<'a>,
+    sweep: Source<'a>,
+    error: &'a ConfigError,
+) -> Source<'a> {
     match &error.origin {
         Origin::File => base,
         Origin::Overlay => sweep,
@@ -80,11 +51,11 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
         fix,
         ..
     } = error;
-    let (path, text) = source(base, sweep, error);
+    let (path, text) = source_of(base, sweep, error);
     let path = path.to_string_lossy();
     let mut group = Group::with_title(Level::ERROR.primary_title(error.to_string()));
     if let Some(span) = span {
-        let annotation = AnnotationKind::Primary.span(visible(text, span));
+        let annotation = AnnotationKind::Primary.span(visible_span(text, span));
         group = group.element(Snippet::source(text).path(&*path).annotation(annotation));
     } else {
         group = group.element(annotate_snippets::Origin::path(&*path));
@@ -101,8 +72,8 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     Renderer::styled().term_width(WIDTH).render(&[group])
 }
 
-/// The span, or the next character if the span is empty: something to underline.
-fn visible(text: &str, span: &Range<usize>) -> Range<usize> {
+/// Extends an empty span to the next character, so that there is something to underline.
+pub(crate) fn visible_span(text: &str, span: &Range<usize>) -> Range<usize> {
     let next = text.get(span.start..).and_then(|rest| rest.chars().next());
     span.start..span.end.max(span.start + next.map_or(0, char::len_utf8))
 }
@@ -112,15 +83,15 @@ mod tests {
     use sim_core::config::Scenario;
 
     use super::*;
+    use crate::json::errors::document;
 
     fn errors(text: &str) -> Vec<ConfigError> {
         Scenario::parse(text, &[], &|_| Err("none".into())).expect_err("faulty")
     }
 
-    /// Goal: every error can be shown. Method: cut a file at every character, which gives every
-    /// kind of syntax error and missing key.
+    /// Truncating a file at every character produces many kinds of syntax errors and missing keys.
     #[test]
-    fn a_file_cut_anywhere_can_be_rendered() {
+    fn errors_in_a_truncated_file_can_be_rendered() {
         let text = include_str!("../../../tests/faulty.toml").replace("mean", "m\u{f6}an\u{1f980}");
         for (end, _) in text.char_indices() {
             let file = ("x.toml".as_ref(), &text[..end]);
@@ -130,7 +101,7 @@ mod tests {
                     .iter()
                     .all(|error| render(file, file, error).contains("x.toml"))
             );
-            let listed = json(file, file, &errors);
+            let listed = document(file, file, &errors);
             assert_eq!(
                 listed["errors"].as_array().map(Vec::len),
                 Some(errors.len())
@@ -139,13 +110,10 @@ mod tests {
     }
 
     #[test]
-    fn places_count_characters() {
+    fn json_columns_count_characters() {
         let text = "name = \"x\"\nduration = \"1s\"\n\"sp\u{e9}ed\" = 1\nseed = \"\"\"\n1\"\"\"\n";
-        let found = json(
-            ("x.toml".as_ref(), text),
-            ("x.toml".as_ref(), text),
-            &errors(text),
-        );
+        let file = ("x.toml".as_ref(), text);
+        let json = document(file, file, &errors(text));
         for (title, expected) in [
             ("servers: is missing", [None; 4]),
             ("sp\u{e9}ed: unknown key", [3, 1, 3, 8].map(Some)),
@@ -154,10 +122,10 @@ mod tests {
                 [4, 8, 5, 5].map(Some),
             ),
         ] {
-            let mut errors = found["errors"].as_array().into_iter().flatten();
+            let mut errors = json["errors"].as_array().into_iter().flatten();
             let error = errors.find(|error| error["text"] == title).expect(title);
-            let place = ["line", "column", "end_line", "end_column"].map(|key| &error[key]);
-            assert_eq!(place.map(serde_json::Value::as_u64), expected, "{title}");
+            let span = ["line", "column", "end_line", "end_column"].map(|key| &error[key]);
+            assert_eq!(span.map(serde_json::Value::as_u64), expected, "{title}");
         }
     }
 }

@@ -1,117 +1,176 @@
-//! Which metrics are shown: some always, others only for the features that a scenario uses.
+//! Selects the metrics that tables show. Some are always shown, and others only if the scenario
+//! uses the feature that they measure.
 
 use sim_core::config::Scenario;
 use sim_core::report::results::Place;
-use sim_core::report::{METRICS, Metric, metric};
+use sim_core::report::{METRICS, Metric, MetricId, metric};
 
-/// Shown for every scenario.
-const ALWAYS: &str =
-    "success_rate latency_ms_mean latency_ms_p50 latency_ms_p99 latency_ms_p999 utilisation";
+/// Metrics that are shown for every scenario.
+const ALWAYS: [MetricId; 6] = [
+    MetricId::SuccessRate,
+    MetricId::LatencyMsMean,
+    MetricId::LatencyMsP50,
+    MetricId::LatencyMsP99,
+    MetricId::LatencyMsP999,
+    MetricId::Utilization,
+];
 
-/// Shown if they happened.
-const EVENTS: &str = "full refused rejected timed_out lost failed in_flight queued_total least_bad_total panics_total";
+/// Counters that are shown if they are not zero.
+const EVENTS: [MetricId; 10] = [
+    MetricId::Full,
+    MetricId::Refused,
+    MetricId::Rejected,
+    MetricId::TimedOut,
+    MetricId::Lost,
+    MetricId::Failed,
+    MetricId::InFlight,
+    MetricId::QueuedTotal,
+    MetricId::LeastBadTotal,
+    MetricId::PanicsTotal,
+];
 
-type Feature = fn(&Scenario) -> bool;
+type UsesFeature = fn(&Scenario) -> bool;
 
-/// Features of a scenario, and the metrics that are about them.
-const FEATURES: [(Feature, &str); 16] = [
-    (|s| !s.is_calm(), "detection_ms_mean false_failures_total"),
-    (|s| s.health.outlier_ejection.is_some(), "ejections_total"),
-    (|s| s.reports.trust.is_some(), "quarantines_total"),
+/// A test for each feature, and the metrics that are shown if it passes.
+const FEATURES: [(UsesFeature, &[MetricId]); 16] = [
+    (
+        |s| !s.is_calm(),
+        &[MetricId::DetectionMsMean, MetricId::FalseFailuresTotal],
+    ),
+    (
+        |s| s.health.outlier_ejection.is_some(),
+        &[MetricId::EjectionsTotal],
+    ),
+    (|s| s.reports.trust.is_some(), &[MetricId::QuarantinesTotal]),
     (
         |s| s.workload.attempts.retries.max > 0,
-        "retried_total retries_denied_total amplification",
+        &[
+            MetricId::RetriedTotal,
+            MetricId::RetriesDeniedTotal,
+            MetricId::Amplification,
+        ],
     ),
     (
         |s| s.workload.attempts.hedge.is_some(),
-        "hedged_total hedges_denied_total",
+        &[MetricId::HedgedTotal, MetricId::HedgesDeniedTotal],
     ),
     (
         |s| !s.zone_names().is_empty(),
-        "cross_zone_share cross_zone_price_month zone_utilisation_max",
+        &[
+            MetricId::CrossZoneShare,
+            MetricId::CrossZonePriceMonth,
+            MetricId::ZoneUtilizationMax,
+        ],
     ),
-    (Scenario::nodes_talk, "control_bytes_per_s"),
+    (Scenario::nodes_talk, &[MetricId::ControlBytesPerS]),
     (
         |s| s.membership.is_some(),
-        "members_known_ms_mean false_deaths_total",
+        &[MetricId::MembersKnownMsMean, MetricId::FalseDeathsTotal],
     ),
     (
         Scenario::is_scaled,
-        "servers_mean servers_max short_of_servers_s",
+        &[
+            MetricId::ServersMean,
+            MetricId::ServersMax,
+            MetricId::ShortOfServersS,
+        ],
     ),
-    (|s| s.subset.is_some(), "connections_cv"),
-    (|s| s.workload.sessions.is_some(), "moved_share"),
-    (Scenario::has_memory, "hit_share"),
+    (|s| s.subset.is_some(), &[MetricId::ConnectionsCv]),
+    (|s| s.workload.sessions.is_some(), &[MetricId::MovedShare]),
+    (Scenario::has_memory, &[MetricId::HitShare]),
     (
         |s| s.workload.tokens.is_some(),
-        "first_token_ms_p50 first_token_ms_p99 token_gap_ms_p50 output_tokens_per_s",
+        &[
+            MetricId::FirstTokenMsP50,
+            MetricId::FirstTokenMsP99,
+            MetricId::TokenGapMsP50,
+            MetricId::OutputTokensPerS,
+        ],
     ),
-    (|s| s.workload.goals.is_some(), "goodput_per_s"),
+    (|s| s.workload.goals.is_some(), &[MetricId::GoodputPerS]),
     (
         |s| s.workload.attempts.connections.is_some(),
-        "idle_servers connections_opened_total",
+        &[MetricId::IdleServers, MetricId::ConnectionsOpenedTotal],
     ),
     (
         |s| s.has_handshakes() && s.workload.attempts.connections.is_none(),
-        "connections_opened_total",
+        &[MetricId::ConnectionsOpenedTotal],
     ),
 ];
 
-fn all(names: &str) -> impl Iterator<Item = &'static Metric> {
-    names.split(' ').map(|name| metric(name).expect("a metric"))
+/// Returns the rows of a run's table. `largest_mean` returns a metric's largest mean over all
+/// policies, or `None` if no policy has a value.
+pub fn for_run(
+    scenario: &Scenario,
+    largest_mean: impl Fn(&Metric) -> Option<f64>,
+) -> Vec<&'static Metric> {
+    // LLM servers have more slots than they can use, so their slot utilization would mislead.
+    let is_llm = scenario.workload.tokens.is_some();
+    let always = ALWAYS
+        .into_iter()
+        .filter(|id| *id != MetricId::Utilization || !is_llm);
+    let events = EVENTS
+        .into_iter()
+        .filter(|id| largest_mean(id.metric()) > Some(0.0));
+    let features = of_features(scenario).filter(|metric| largest_mean(metric).is_some());
+    always
+        .chain(events)
+        .map(MetricId::metric)
+        .chain(features)
+        .collect()
 }
 
-/// The metrics of a run in a table. `mean` is the largest one over the policies; `None` if none has a value.
-pub fn of_run(scenario: &Scenario, mean: impl Fn(&Metric) -> Option<f64>) -> Vec<&'static Metric> {
-    let happened = all(EVENTS).filter(|metric| mean(metric).is_some_and(|mean| mean > 0.0));
-    let about = of_features(scenario).filter(|metric| mean(metric).is_some());
-    // Servers of language models have more slots than they can use.
-    let counts_tokens = scenario.workload.tokens.is_some();
-    let always = all(ALWAYS).filter(|metric| metric.name != "utilisation" || !counts_tokens);
-    always.chain(happened).chain(about).collect()
-}
-
-/// The metrics that are about what the scenario uses.
+/// Lists the metrics for the features that any policy of the scenario uses, followed by the main
+/// metrics of each request kind.
 pub fn of_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric> {
-    let kinds: Vec<_> = (0..scenario.policies.len())
-        .map(|p| scenario.under(p))
+    let per_policy: Vec<_> = (0..scenario.policies.len())
+        .map(|policy| scenario.under(policy))
         .collect();
-    let used = FEATURES
+    let features = FEATURES
         .iter()
-        .filter(move |(is_used, _)| kinds.iter().any(|s| is_used(s)));
-    let of_kinds = match scenario.workload.tokens {
-        Some(_) => ["goodput_per_s", "first_token_ms_p50", "first_token_ms_p99"],
-        None => ["success_rate", "latency_ms_p50", "latency_ms_p99"],
+        .filter(move |(uses_feature, _)| per_policy.iter().any(|scenario| uses_feature(scenario)))
+        .flat_map(|(_, ids)| ids.iter().map(|id| id.metric()));
+    let per_kind = match scenario.workload.tokens {
+        Some(_) => [
+            MetricId::GoodputPerS,
+            MetricId::FirstTokenMsP50,
+            MetricId::FirstTokenMsP99,
+        ],
+        None => [
+            MetricId::SuccessRate,
+            MetricId::LatencyMsP50,
+            MetricId::LatencyMsP99,
+        ],
     };
-    let of_kind = move |kind| of_kinds.map(|own| metric(&format!("{kind}.{own}")));
-    used.flat_map(|(_, names)| all(names))
-        .chain(scenario.kind_names().flat_map(of_kind).flatten())
+    let kinds = scenario
+        .kind_names()
+        .flat_map(move |kind| per_kind.map(|id| id.in_scope(kind).metric()));
+    features.chain(kinds)
 }
 
-/// The metric that a user names.
+/// Resolves a metric name that a user typed. The error message suggests similar names.
 pub fn named(name: &str, scenario: &Scenario) -> Result<&'static Metric, String> {
     let is_known = |name: &str| Place::of(scenario, name).is_some();
     if let Some(metric) = metric(name).filter(|metric| is_known(metric.name)) {
         return Ok(metric);
     }
-    let names = METRICS.iter().map(|metric| metric.name.to_owned());
-    let similar: Vec<String> = match name.rsplit_once('.') {
-        Some((_, own)) => {
-            let names = scenario
-                .behind
-                .iter()
-                .map(|fleet| &*fleet.name)
-                .chain(scenario.kind_names());
-            let names = names.map(|whose| format!("{whose}.{own}"));
-            names.filter(|name| is_known(name)).collect()
-        }
-        None => names.filter(|known| known.contains(name)).collect(),
+    let similar: Vec<String> = if let Some((_, unscoped)) = name.rsplit_once('.') {
+        let dependencies = scenario.behind.iter().map(|dependency| &*dependency.name);
+        dependencies
+            .chain(scenario.kind_names())
+            .map(|scope| format!("{scope}.{unscoped}"))
+            .filter(|name| is_known(name))
+            .collect()
+    } else {
+        let similar = METRICS.iter().filter(|metric| metric.name.contains(name));
+        similar.map(|metric| metric.name.to_owned()).collect()
     };
-    let similar = match &similar[..] {
-        [] => "`lbsim list metrics` lists all metrics".to_owned(),
-        similar => format!("do you mean {}?", similar.join(", ")),
+    let hint = if similar.is_empty() {
+        "`lbsim list metrics` lists all metrics".to_owned()
+    } else {
+        format!("do you mean {}?", similar.join(", "))
     };
-    Err(format!("there is no metric `{name}`; {similar}"))
+    Err(format!("there is no metric `{name}`; {hint}"))
 }
 
 #[cfg(test)]
@@ -119,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_shows_what_the_scenario_is_about() {
+    fn tables_show_the_metrics_of_the_features_in_use() {
         let plain = "name = 'x'\nduration = '1s'\nservers = [{ capacity = 1, service.constant = { mean = '1ms' } }]\n\
                      workload.arrivals.poisson = { rate = '50%' }\n";
         for (feature, expected) in [
@@ -147,12 +206,11 @@ mod tests {
             let names =
                 |shown: Vec<&Metric>| shown.iter().map(|m| m.name).collect::<Vec<_>>().join(" ");
             assert_eq!(names(of_features(&scenario).collect()), expected);
-            let expected = format!("{ALWAYS} {expected}");
-            assert_eq!(names(of_run(&scenario, |_| Some(0.0))), expected.trim_end());
+            let expected = format!("{} {expected}", ALWAYS.map(MetricId::name).join(" "));
+            assert_eq!(
+                names(for_run(&scenario, |_| Some(0.0))),
+                expected.trim_end()
+            );
         }
-        // Every name is that of a metric.
-        assert!(
-            all(EVENTS).count() > 0 && FEATURES.iter().all(|(_, names)| all(names).count() > 0)
-        );
     }
 }

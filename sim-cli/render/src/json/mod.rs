@@ -2,4 +2,6 @@
 //! read them too.
 
 pub mod comparison;
+pub mod errors;
+pub mod point;
 pub mod run;

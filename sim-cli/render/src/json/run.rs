@@ -1,53 +1,78 @@
-//! The results of a run for programs.
+//! The results of one scenario.
 
-use bench_harness::json::point_json;
+use std::collections::BTreeMap;
+
+use bench_harness::json::to_value;
 use lbsim_analysis::assertions::{self, Assertion};
+use lbsim_analysis::comparison::RankingMetric;
+use lbsim_analysis::run::unsettled_policies;
 use lbsim_import::trace::SkippedLines;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use sim_core::base::time::seconds;
-use sim_core::config::Scenario;
 use sim_core::report::Results;
 
-use crate::text::run as summary;
-use lbsim_analysis::comparison::RankingMetric;
+use super::point::PointJson;
+use crate::text;
 
-/// What `lbsim run --json` prints, and the sentence with which the summary begins.
-pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
-    let mut object = result_json(results, &assertions::evaluate(results), skipped);
-    object["text"] = summary::answer(results, RankingMetric::for_results(results, &[]))
-        .trim_end()
-        .into();
-    object
+/// The document that `lbsim run --json` prints.
+#[derive(Serialize)]
+struct RunJson<'a> {
+    /// Name of the scenario.
+    name: &'a str,
+    seed: u64,
+    replications: usize,
+    warmup_s: f64,
+    /// Whether pilot runs determined the warm-up.
+    warmup_found: bool,
+    /// The policies whose pilot run found no steady state.
+    warmup_too_short_for: Vec<String>,
+    expect: &'a [Assertion],
+    /// The results of the first policy are repeated at the top level.
+    #[serde(flatten)]
+    first_policy: PointJson,
+    policies: BTreeMap<&'a str, PointJson>,
+    /// The lines of each trace that could not be read.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    traces: &'a [SkippedLines],
+    /// The headline of the terminal output.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<&'a str>,
 }
 
-/// `verdict` and `metrics` are those of the first policy.
-pub fn result_json(results: &Results, checks: &[Assertion], skipped: &[SkippedLines]) -> Value {
-    let asked = results.reported();
-    let policies = results
-        .points
-        .iter()
-        .map(|point| (&point.policy, point_json(point, &asked)));
-    let policies: Vec<(&String, Value)> = policies.collect();
-    let Scenario {
-        name,
-        seed,
-        warmup_ns,
-        ..
-    } = &*results.points[0].scenario;
-    let mut object = policies[0].1.clone();
-    object["name"] = name.as_str().into();
-    object["seed"] = (*seed).into();
-    object["replications"] = results.replications().into();
-    object["warmup_s"] = seconds(*warmup_ns).into();
-    object["warmup_found"] = results.points[0].is_settled.is_some().into();
-    object["warmup_too_short_for"] = json!(summary::unsettled(results));
-    object["expect"] = json!(checks);
-    let policies = policies
-        .into_iter()
-        .map(|(policy, value)| (policy.clone(), value));
-    object["policies"] = policies.collect::<Map<_, _>>().into();
-    if !skipped.is_empty() {
-        object["traces"] = json!(skipped);
+impl<'a> RunJson<'a> {
+    fn new(results: &'a Results, assertions: &'a [Assertion], skipped: &'a [SkippedLines]) -> Self {
+        let metrics = results.reported();
+        let first = &results.points[0];
+        Self {
+            name: &first.scenario.name,
+            seed: first.scenario.seed,
+            replications: results.replications(),
+            warmup_s: seconds(first.scenario.warmup_ns),
+            warmup_found: first.is_settled.is_some(),
+            warmup_too_short_for: unsettled_policies(results),
+            expect: assertions,
+            first_policy: PointJson::new(first, &metrics),
+            policies: (results.points.iter())
+                .map(|point| (point.policy.as_str(), PointJson::new(point, &metrics)))
+                .collect(),
+            traces: skipped,
+            text: None,
+        }
     }
-    object
+}
+
+/// Returns the document that `lbsim run --json` prints.
+pub fn result_json(results: &Results, assertions: &[Assertion], skipped: &[SkippedLines]) -> Value {
+    to_value(&RunJson::new(results, assertions, skipped))
+}
+
+/// Returns the document of `lbsim run --json`, with the headline added under the key `text`.
+pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
+    let assertions = assertions::evaluate(results);
+    let headline = text::run::answer(results, RankingMetric::for_results(results, &[]));
+    to_value(&RunJson {
+        text: Some(headline.trim_end()),
+        ..RunJson::new(results, &assertions, skipped)
+    })
 }

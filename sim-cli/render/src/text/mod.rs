@@ -2,6 +2,7 @@
 
 pub mod assertions;
 pub mod comparison;
+pub mod diagnosis;
 mod limits;
 pub mod run;
 pub mod scenario;

@@ -132,7 +132,7 @@ pub fn summary(scenario: &Scenario) -> String {
                 .enumerate()
                 .flat_map(|(i, g)| group(scenario, i, g))
         ),
-        block("zones", zones(scenario)) + &block("behind", tiers::loads(scenario)),
+        block("zones", zones(scenario)) + &block("behind", tiers::describe_loads(scenario)),
         block("requests", scenario.requests.iter().map(kind))
             + &if has_own {
                 attempts(scenario)
@@ -148,7 +148,7 @@ pub fn summary(scenario: &Scenario) -> String {
         (0..scenario.policies.len())
             .filter_map(|policy| system(scenario, policy))
             .collect::<String>(),
-        block("faults", tiers::faults(scenario)),
+        block("faults", tiers::describe_faults(scenario)),
         block("", without_effect(scenario)),
         block("sessions", sessions(scenario)),
         block(

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use bench_harness::json::{PointSummary, to_line};
+use bench_harness::json::to_line;
 use bench_harness::runs::{FailedRun, Runs};
 use bench_harness::sweep::plan::Plan;
 use comfy_table::Table;
 use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare, comparison_key};
 use lbsim_render::format::{metrics, number, table};
+use lbsim_render::json::point::PointJson;
 use lbsim_render::text::comparison;
+use lbsim_render::text::diagnosis;
 use serde::Serialize;
 use sim_core::report::MetricId;
 use sim_core::report::{Metric, Point, Results};
@@ -55,7 +57,7 @@ struct SweepPoint<'a> {
     replications: usize,
     failed: usize,
     #[serde(flatten)]
-    summary: PointSummary,
+    summary: PointJson,
 }
 
 /// Prints the errors of the first few failed runs to standard error.
@@ -234,7 +236,7 @@ pub fn json(results: &Results, out: &Path) -> String {
             policy: &point.policy,
             replications: point.runs.len(),
             failed: point.failed(),
-            summary: PointSummary::new(point, &metrics),
+            summary: PointJson::new(point, &metrics),
         });
     to_line(&SweepSummary {
         name: &results.name,
@@ -247,10 +249,9 @@ pub fn json(results: &Results, out: &Path) -> String {
 
 /// Returns the last cell of a row: the number of failed runs, and the status unless it is stable.
 fn remark(point: &Point) -> String {
-    let status = point.status();
-    let status = if status == "stable" { "" } else { &status };
+    let status = diagnosis::unhealthy_status(point).unwrap_or_default();
     match point.failed() as u64 {
-        0 => status.to_owned(),
+        0 => status,
         failed => format!("{} failed {status}", number::counted(failed, "run"))
             .trim()
             .to_owned(),

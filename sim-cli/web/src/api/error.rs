@@ -79,7 +79,7 @@ impl ApiError {
         let invalid = invalid.into();
         let source = ("scenario".as_ref(), toml);
         let body = ScenarioErrors {
-            errors: errors::json(source, source, &invalid.errors),
+            errors: lbsim_render::json::errors::document(source, source, &invalid.errors),
             toml,
             too_large: invalid.is_too_large,
         };

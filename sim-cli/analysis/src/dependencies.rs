@@ -1,0 +1,124 @@
+//! Predicts the load on each dependency from the scenario alone, without simulating it.
+
+use serde::Serialize;
+use sim_core::config::{Avoid, Discipline, FleetBehind, Scenario, ServerGroup};
+use sim_core::model::failure::FailureKind;
+
+/// The expected load on a dependency.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct DependencyLoad {
+    /// Name of the dependency.
+    pub name: String,
+    /// Number of servers.
+    pub servers: u32,
+    /// Total concurrency of the servers.
+    pub concurrency: u64,
+    /// Call rate when nothing fails.
+    pub calls_per_s: f64,
+    /// Highest call rate that the servers can sustain.
+    pub capacity_per_s: f64,
+    /// Factor by which retries multiply the calls if the dependency only returns errors.
+    pub max_amplification: f64,
+    /// Set if the callers' pools can open more connections than the dependency accepts.
+    pub oversubscription: Option<PoolOversubscription>,
+}
+
+impl DependencyLoad {
+    /// Lists the load on each dependency of `front`, under the first policy.
+    pub fn all(front: &Scenario) -> Vec<Self> {
+        // Indexed by tier number. A caller always precedes its dependencies.
+        let mut amplifications = vec![max_attempts(front)];
+        let mut loads = Vec::new();
+        for dependency in &front.behind {
+            let scenario = &dependency.scenario;
+            let max_amplification = amplifications[dependency.caller] * max_attempts(scenario);
+            amplifications.push(max_amplification);
+            loads.push(Self {
+                name: dependency.name.clone(),
+                servers: scenario.configured_count(),
+                concurrency: scenario.slots(),
+                calls_per_s: scenario.arrivals_per_s(),
+                capacity_per_s: scenario.capacity_per_s(),
+                max_amplification,
+                oversubscription: PoolOversubscription::check(front, dependency),
+            });
+        }
+        loads
+    }
+}
+
+/// Returns the attempts per request that a tier makes if every attempt returns an error.
+fn max_attempts(scenario: &Scenario) -> f64 {
+    let retries = scenario.balancer(0).attempts.retries;
+    let max_retries = match retries.avoid {
+        _ if !retries.on.contains(&FailureKind::Failed) => 0,
+        Avoid::Tried => retries.max.min(scenario.server_count() - 1),
+        _ => retries.max,
+    };
+    let budget = retries
+        .budget_ppm
+        .map_or(f64::INFINITY, |ppm| f64::from(ppm) / 1e6);
+    1.0 + f64::from(max_retries).min(budget)
+}
+
+/// The callers' connection pools together are larger than what a dependency accepts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct PoolOversubscription {
+    /// Name of the dependency.
+    pub dependency: String,
+    /// Name of the calling dependency, or `None` if the front tier calls.
+    pub caller: Option<String>,
+    /// Indices of the caller's server groups that have a pool for the dependency.
+    pub caller_groups: Vec<usize>,
+    /// Connections that all callers together can open.
+    pub max_open: u64,
+    /// Connections that the dependency accepts, in service or waiting.
+    pub accepted: u64,
+    /// Largest pool size per caller that fits, but at least 1.
+    pub safe_pool_size: u64,
+}
+
+impl PoolOversubscription {
+    /// Checks a dependency of `front`. Returns `None` if the pools fit, or if a pool or a backlog is
+    /// unbounded.
+    pub(crate) fn check(front: &Scenario, dependency: &FleetBehind) -> Option<Self> {
+        let caller = dependency
+            .caller
+            .checked_sub(1)
+            .map(|index| &front.behind[index]);
+        let groups = &caller.map_or(front, |caller| &caller.scenario).servers;
+        let (mut max_open, mut calling_servers, mut caller_groups) = (0, 0, Vec::new());
+        for (index, group) in groups.iter().enumerate() {
+            let calls = group.conduct.calls.as_ref();
+            let Some(calls) = calls.filter(|calls| calls.fleet == dependency.name) else {
+                continue;
+            };
+            // A request holds its slot during a call, so the concurrency also limits the calls.
+            let pool_size = match group.conduct.discipline {
+                Discipline::ProcessorSharing => calls.limit?,
+                _ => calls.limit?.min(group.capacity),
+            };
+            max_open += u64::from(pool_size) * u64::from(group.count);
+            calling_servers += u64::from(group.count);
+            caller_groups.push(index);
+        }
+        let accepted_by = |group: &ServerGroup| {
+            let per_server = u64::from(group.capacity) + u64::from(group.backlog?);
+            Some(u64::from(group.count) * per_server)
+        };
+        let accepted = dependency
+            .scenario
+            .servers
+            .iter()
+            .map(accepted_by)
+            .sum::<Option<u64>>()?;
+        (max_open > accepted).then(|| Self {
+            dependency: dependency.name.clone(),
+            caller: caller.map(|caller| caller.name.clone()),
+            caller_groups,
+            max_open,
+            accepted,
+            safe_pool_size: (accepted / calling_servers).max(1),
+        })
+    }
+}
