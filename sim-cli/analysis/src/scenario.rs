@@ -1,4 +1,4 @@
-//! Finds a scenario and reads it.
+//! Locates, reads and parses scenario files.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,11 @@ use sim_core::report::memory;
 
 use crate::custom_policies;
 
-/// Keys, and the values that replace those of a file.
+/// Dotted keys and the values that override those in a file, as given with `--set`.
 pub type Overrides = [(String, String)];
 
-/// The path of what the user names: a file, or else a sample in one of these folders.
+/// Resolves a name that the user typed to an existing file, or else to a sample in one of
+/// `folders`.
 pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, String> {
     // `-` is standard input.
     if named == Path::new("-") || named.exists() && !named.is_dir() {
@@ -30,12 +31,13 @@ pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, String> {
         .ok_or_else(|| {
             let samples = folders.iter().flat_map(|folder| files::samples(folder));
             let names: Vec<&str> = samples.map(|sample| sample.name).collect();
-            let meant = nearest(name, &names).map(|meant| format!(": did you mean {meant}?"));
-            let meant = meant.unwrap_or_else(|| ", see `lbsim list samples`".to_owned());
-            format!("there is no such file, nor a sample of that name{meant}")
+            let hint = nearest(name, &names).map(|hint| format!(": did you mean {hint}?"));
+            let hint = hint.unwrap_or_else(|| ", see `lbsim list samples`".to_owned());
+            format!("there is no such file, nor a sample of that name{hint}")
         })
 }
 
+/// Splits a `--set` argument of the form `KEY=VALUE`.
 pub fn parse_override(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
@@ -45,7 +47,7 @@ pub fn parse_override(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// The text of a scenario or sweep file; `-` is standard input.
+/// Reads a scenario or sweep file. The path `-` means standard input.
 pub fn read(file: &Path) -> Result<String, String> {
     let is_stdin = file == Path::new("-");
     let text = if is_stdin {
@@ -56,23 +58,27 @@ pub fn read(file: &Path) -> Result<String, String> {
     text.map_err(|error| cannot_read(file, &error))
 }
 
-/// What a user calls a file.
+/// Returns the name by which the user knows a file: the bare name of a sample, or else the path.
 pub fn name(file: &Path) -> String {
     let sample = file.file_stem().filter(|_| files::is_inside(file));
     sample.map_or(file, Path::new).display().to_string()
 }
 
+/// Returns whether a TOML text is a sweep rather than a scenario.
 pub fn is_sweep(text: &str) -> bool {
     has_any(text, &["base", "axes"])
 }
 
-/// Whether a TOML text has one of these keys at its top.
+/// Returns whether a TOML text has any of these top-level keys.
 pub fn has_any(text: &str, keys: &[&str]) -> bool {
     let table = text.parse::<toml::Table>().unwrap_or_default();
     keys.iter().any(|key| table.contains_key(*key))
 }
 
-/// Reads a scenario that can run on this computer. `read` returns the text of a file that it names.
+/// Parses a scenario and checks that it fits into this machine's memory.
+///
+/// `read` returns the contents of a file that the scenario refers to. `check` can reject the
+/// scenario for further reasons.
 pub fn parse(
     text: &str,
     overrides: &Overrides,
@@ -97,21 +103,25 @@ pub fn parse(
     .parse()
 }
 
-/// The scenario of `file` with the rate of its trace, and mean lengths of prompts: so the load and the
-/// memory that it needs are known before it runs.
+/// Fills in the arrival rate and the mean prompt lengths from the scenario's trace, so that the
+/// load and the memory use are known before the run.
+///
+/// The trace is looked up next to `file`. The memory check is repeated with the new values.
 pub fn measured(mut scenario: Scenario, file: &Path, traces: &Traces) -> Checked<Scenario> {
     if let Arrivals::Trace(trace) = &mut scenario.workload.arrivals {
         let path = file.with_file_name(&trace.file);
         let rate = traces.rate(&path, trace, scenario.duration_ns);
-        let unread = |error| format!("cannot read the trace: {error}");
-        let unread = |error| vec![ConfigError::new("workload.arrivals.trace", unread(error))];
-        trace.rate = trace.rate.or(rate.map_err(unread)?);
+        let unreadable = |error| {
+            let problem = format!("cannot read the trace: {error}");
+            vec![ConfigError::new("workload.arrivals.trace", problem)]
+        };
+        trace.rate = trace.rate.or(rate.map_err(unreadable)?);
         if trace.states_tokens() {
-            let prompts = traces.open(&path, trace).map_err(unread)?.prompts();
+            let prompts = traces.open(&path, trace).map_err(unreadable)?.prompts();
             scenario.workload.tokens = Some(TokenCounts::mean_of(&prompts));
         }
         scenario.expect_calls();
     }
-    let wrong = Memory::now().and_then(|memory| memory::error(&scenario, memory.total_bytes));
-    wrong.map_or(Ok(scenario), |wrong| Err(vec![wrong]))
+    let error = Memory::now().and_then(|memory| memory::error(&scenario, memory.total_bytes));
+    error.map_or(Ok(scenario), |error| Err(vec![error]))
 }

@@ -1,62 +1,68 @@
-//! Estimate of the memory that a run needs, made before it starts: views and queues.
+//! Estimates the memory that a run needs before it starts. Most of it goes to views and queues.
 //!
-//! The estimate is high rather than low. It does not cover what is unknown before the run: queues that grow while servers are
-//! down, or where a policy sends one server too much. `bench_harness` watches the memory for that.
+//! The estimate errs on the high side. It leaves out what cannot be known in advance, such as
+//! queues that grow while servers are down or because a policy overloads one server.
+//! `bench_harness` monitors the actual memory use for those cases.
 
 use crate::base::time::seconds;
 use crate::config::{ConfigError, PolicyConfig, Scenario, SubsetConfig};
 use crate::model::result::{Bin, NodeResult, ServerResult};
 
-/// Tables and buffers of the engine, whatever the size of the fleet.
+/// The engine's tables and buffers, which do not depend on the size of the fleet.
 const ENGINE_BYTES: f64 = 1.5e6;
-/// A place in Maglev's table, and a point on a ring while it is sorted.
-const PLACE_BYTES: f64 = 4.0;
-const POINT_BYTES: f64 = 28.0;
-/// A load balancer without its view.
+/// One entry of Maglev's lookup table.
+const MAGLEV_ENTRY_BYTES: f64 = 4.0;
+/// One point of a hash ring while the ring is being sorted.
+const RING_POINT_BYTES: f64 = 28.0;
+/// One load balancer, without its view.
 const NODE_BYTES: f64 = 6_000.0;
-/// A server with its streams and heartbeats,
+/// One server with its random streams and heartbeats.
 const SERVER_BYTES: f64 = 770.0;
-/// and what each has besides if any of them has events.
+/// Additional state per server if any server is simulated event by event.
 const EVENTS_BYTES: f64 = 800.0;
-/// What a load balancer knows of a server.
+/// One server's entry in a load balancer's view.
 const VIEW_BYTES: f64 = 24.0;
-/// What most policies remember of a server besides.
+/// State per server that most policies keep in addition to the view.
 const POLICY_BYTES: f64 = 46.0;
-/// The values of an expression that it remembers.
+/// The cached values that an expression policy keeps per server.
 const VALUES_BYTES: f64 = 64.0;
-/// What gossip, and each way to judge a server, keeps of it besides.
+/// State per server for each of gossip, health checks, outlier detection and `[trust]`.
 const HEALTH_BYTES: f64 = 140.0;
-/// What a load balancer knows of another one.
+/// A load balancer's state about one other load balancer.
 const PEER_BYTES: f64 = 120.0;
-/// What a load balancer knows of a connection that lasts.
+/// A load balancer's state about one persistent connection.
 const CONNECTION_BYTES: f64 = 24.0;
-/// The last server of a session, as clients know it or a load balancer.
+/// The record of a session's last server, kept by the client or by a load balancer.
 const SESSION_BYTES: f64 = 110.0;
-/// A key that a server remembers.
+/// One key in a server's cache.
 const KEY_BYTES: f64 = 80.0;
-/// A request in service.
+/// One request in service.
 const REQUEST_BYTES: f64 = 40.0;
-/// A request that waits for long: its response is planned far ahead.
+/// One request in a long queue, whose response is scheduled far ahead.
 const WAITING_BYTES: f64 = 140.0;
-/// What its load balancer remembers of a request in the general request loop.
+/// A load balancer's state about one request in the general request loop.
 const ATTEMPT_BYTES: f64 = 260.0;
-/// The timer of a request, which stays until it is due.
+/// One request's timer, which is kept until it is due.
 const TIMER_BYTES: f64 = 30.0;
 
+/// The estimated memory use of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryEstimate {
+    /// What load balancers know about servers and peers, plus sessions, connections and caches.
     pub views_bytes: u64,
-    /// Requests that wait or are served [bytes].
+    /// Requests that wait or are in service.
     pub queues_bytes: u64,
-    /// What stays after the run [bytes].
+    /// The result, which is kept after the run.
     pub result_bytes: u64,
+    /// The total, which also includes the engine's fixed costs.
     pub bytes: u64,
 }
 
-/// The memory that a run of `scenario` needs under its most demanding policy, with the fleets behind.
+/// Estimates the memory for a run of `scenario` and its dependencies, under the most demanding
+/// policy.
 pub fn estimate(scenario: &Scenario) -> MemoryEstimate {
     let policies = 0..scenario.policies.len();
-    let estimates = policies.map(|policy| of_one_kind(&scenario.under(policy)));
+    let estimates = policies.map(|policy| estimate_tier(&scenario.under(policy)));
     let front = estimates
         .max_by_key(|estimate| estimate.bytes)
         .expect("a policy");
@@ -72,8 +78,8 @@ pub fn estimate(scenario: &Scenario) -> MemoryEstimate {
         })
 }
 
-/// The same if all policies are used in the same way.
-fn of_one_kind(scenario: &Scenario) -> MemoryEstimate {
+/// Estimates the memory for one tier whose load balancer settings are already resolved.
+fn estimate_tier(scenario: &Scenario) -> MemoryEstimate {
     let servers = f64::from(scenario.server_count());
     let nodes = f64::from(scenario.nodes.count);
     let bins = scenario.duration_ns / scenario.engine.sample_interval_ns.max(1) + 1;
@@ -92,20 +98,20 @@ fn of_one_kind(scenario: &Scenario) -> MemoryEstimate {
         .map_or(0, |config| config.per_node);
     let connections = f64::from(connections) * CONNECTION_BYTES;
     let sessions = scenario.session_count() * SESSION_BYTES;
-    // Some load balancers keep a list of what each server remembers.
-    let knows = |policy: &PolicyConfig| policy.needs().prompts;
-    let lists = if scenario.policies.iter().any(knows) {
+    // Under some policies, each load balancer mirrors the contents of every server's cache.
+    let mirrors_caches = |policy: &PolicyConfig| policy.needs().prompts;
+    let copies = if scenario.policies.iter().any(mirrors_caches) {
         1.0 + nodes
     } else {
         1.0
     };
-    let remembered = lists * scenario.keys_remembered() * KEY_BYTES;
+    let caches = copies * scenario.keys_remembered() * KEY_BYTES;
     let views =
         sessions + remembered + nodes * (servers * view_bytes(scenario) + peers + connections);
     let queues = queues_bytes(scenario);
     let tables = scenario.policies.iter().map(|policy| match policy.plain() {
-        PolicyConfig::Maglev(maglev) => PLACE_BYTES * f64::from(maglev.table_size),
-        PolicyConfig::RingHash(ring) => POINT_BYTES * f64::from(ring.size(servers)),
+        PolicyConfig::Maglev(maglev) => MAGLEV_ENTRY_BYTES * f64::from(maglev.table_size),
+        PolicyConfig::RingHash(ring) => RING_POINT_BYTES * f64::from(ring.size(servers)),
         _ => 0.0,
     });
     let has_events = scenario
@@ -122,7 +128,7 @@ fn of_one_kind(scenario: &Scenario) -> MemoryEstimate {
     }
 }
 
-/// What one load balancer keeps of one server.
+/// Returns the size of one load balancer's state about one server.
 fn view_bytes(scenario: &Scenario) -> f64 {
     let is_plain = |policy: &PolicyConfig| {
         use PolicyConfig::{Random, RoundRobin, TwoChoices};
@@ -130,13 +136,13 @@ fn view_bytes(scenario: &Scenario) -> f64 {
     };
     let has_values = |policy: &PolicyConfig| matches!(policy.plain(), PolicyConfig::Expression(_));
     let health = &scenario.health;
-    let judges = [
+    let trackers = [
         scenario.gossip.is_some(),
         health.health_checks.is_some(),
         health.outlier_ejection.is_some(),
         scenario.reports.trust.is_some(),
     ];
-    let judges = judges.iter().filter(|&&used| used).count();
+    let trackers = trackers.iter().filter(|&&used| used).count();
     VIEW_BYTES
         + if scenario.policies.iter().all(is_plain) {
             0.0
@@ -148,10 +154,11 @@ fn view_bytes(scenario: &Scenario) -> f64 {
         } else {
             0.0
         }
-        + judges as f64 * HEALTH_BYTES
+        + trackers as f64 * HEALTH_BYTES
 }
 
-/// Most that requests take at once: every slot is busy, and an overload queues to the end.
+/// Returns the peak memory of requests, assuming that every slot is busy and that an overload keeps
+/// queueing until the end.
 fn queues_bytes(scenario: &Scenario) -> f64 {
     let capacity = scenario.capacity_per_s();
     let rate = Some(scenario.arrivals_per_s())
@@ -164,7 +171,7 @@ fn queues_bytes(scenario: &Scenario) -> f64 {
         .map(|all| f64::from(all.clients))
         .sum::<f64>();
     let duration_s = seconds(scenario.duration_ns);
-    // Clients in a closed loop send nothing more while they wait.
+    // Closed-loop clients send nothing while they wait, so only open arrivals can pile up.
     let open = workload.arrivals.mean_rate(scenario.duration_ns);
     let waiting = waiting(scenario, if open.is_nan() { capacity } else { open });
     let served = (scenario.slots() as f64).min(rate * duration_s) + clients;
@@ -186,14 +193,15 @@ fn queues_bytes(scenario: &Scenario) -> f64 {
         + timers * TIMER_BYTES
 }
 
-/// Requests that have piled up at the end, because too many come for all servers, or for a few of them by their keys.
+/// Returns the number of requests that have piled up by the end. The overload may affect the whole
+/// fleet, a zone, or the servers of the most popular keys.
 fn waiting(scenario: &Scenario, rate: f64) -> f64 {
     let (capacity, servers) = (
         scenario.capacity_per_s(),
         f64::from(scenario.configured_count()),
     );
-    // At so many servers, which get this share of the requests.
-    let at = |count: f64, share: f64| {
+    // The requests that pile up at `count` servers which receive `share` of the load.
+    let backlog_at = |count: f64, share: f64| {
         let (rate, part) = (rate * share, count / servers);
         let piled_up = (rate - capacity * part).max(0.0) * scenario.lasts_s(rate, part);
         piled_up.min(scenario.room() * part)
@@ -203,34 +211,36 @@ fn waiting(scenario: &Scenario, rate: f64) -> f64 {
         .keys
         .as_ref()
         .filter(|_| scenario.policies.iter().any(follows_keys));
-    // The n most popular keys go to n servers at most.
+    // The n most popular keys go to at most n servers.
     let counts = (0..32)
         .map(|power| f64::from(1_u32 << power))
         .take_while(|n| *n < servers);
-    let hot = counts.filter_map(|n| Some(at(n, keys?.popularity.share_of(n))));
+    let hot = counts.filter_map(|n| Some(backlog_at(n, keys?.popularity.share_of(n))));
     let zones = scenario
         .zone_shares()
         .into_iter()
-        .map(|(_, share, part)| at(servers * part, share));
-    hot.chain([zones.sum()])
-        .fold(at(reached(scenario).min(servers), 1.0), f64::max)
+        .map(|(_, share, part)| backlog_at(servers * part, share));
+    hot.chain([zones.sum()]).fold(
+        backlog_at(reachable_servers(scenario).min(servers), 1.0),
+        f64::max,
+    )
 }
 
-/// How many servers all load balancers together have connections to.
-fn reached(scenario: &Scenario) -> f64 {
+/// Returns the largest number of servers that all load balancers together can be connected to.
+fn reachable_servers(scenario: &Scenario) -> f64 {
     let kept = scenario
         .workload
         .attempts
         .connections
         .map(|connections| connections.per_node);
     let known = scenario.subset.map(SubsetConfig::size);
-    let most = kept.into_iter().chain(known).min();
-    most.map_or(f64::INFINITY, |most| {
-        f64::from(most) * f64::from(scenario.nodes.count)
+    let per_node = kept.into_iter().chain(known).min();
+    per_node.map_or(f64::INFINITY, |per_node| {
+        f64::from(per_node) * f64::from(scenario.nodes.count)
     })
 }
 
-/// Whether a policy sends a key to its server however busy that is.
+/// Returns whether a policy sends each key to its server regardless of that server's load.
 fn follows_keys(policy: &PolicyConfig) -> bool {
     let bound = match policy.plain() {
         PolicyConfig::RingHash(hash) => hash.keyed.hash_balance_factor,
@@ -240,18 +250,18 @@ fn follows_keys(policy: &PolicyConfig) -> bool {
     policy.needs().keys && bound.is_none()
 }
 
-/// The error of a scenario whose runs do not fit into `memory_bytes`.
+/// Returns an error if one run, or the results of all runs, do not fit into `memory_bytes`.
 pub fn error(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError> {
     let run = estimate(scenario);
     let policies = scenario.policies.len() as u64;
     let spare = memory_bytes.checked_sub(run.bytes);
     let runs = spare.map_or(0, |spare| spare / run.result_bytes.max(1) + 1);
-    let (key, most) = if scenario.target.is_empty() {
+    let (key, replications) = if scenario.target.is_empty() {
         ("replications", scenario.replications)
     } else {
         ("replications_max", scenario.replications_max)
     };
-    if runs >= u64::from(most) * policies {
+    if runs >= u64::from(replications) * policies {
         return None;
     }
     let allowed = format!("at most {} of memory", show(memory_bytes));
@@ -260,27 +270,31 @@ pub fn error(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError> {
             "the results of all runs need {} each",
             show(run.result_bytes)
         );
-        let fault = ConfigError::new(key, problem).found(most);
-        let most = (runs / policies).max(1);
-        return Some(fault.allowed(allowed).fix(format!("write at most {most}")));
+        let error = ConfigError::new(key, problem).found(replications);
+        let replications = (runs / policies).max(1);
+        return Some(
+            error
+                .allowed(allowed)
+                .fix(format!("write at most {replications}")),
+        );
     }
     let servers = scenario.server_count();
     let largest = (0..)
         .zip(&scenario.servers)
         .max_by_key(|(_, group)| group.count);
-    let endless = scenario
+    let unbounded_group = scenario
         .servers
         .iter()
         .position(|group| group.backlog.is_none());
     let sessions = scenario.session_count();
-    let (key, found, fix) = if sessions * SESSION_BYTES > run.bytes as f64 / 2.0 {
-        let found = format!("{sessions} sessions");
+    let (key, value, fix) = if sessions * SESSION_BYTES > run.bytes as f64 / 2.0 {
+        let value = format!("{sessions} sessions");
         (
             "workload.sessions.count".to_owned(),
-            found,
+            value,
             "simulate fewer sessions",
         )
-    } else if let Some(index) = endless.filter(|_| run.queues_bytes > run.bytes / 2) {
+    } else if let Some(index) = unbounded_group.filter(|_| run.queues_bytes > run.bytes / 2) {
         let fix =
             "write a number of requests that may wait, or lower workload.arrivals or the duration";
         (
@@ -289,13 +303,13 @@ pub fn error(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError> {
             fix,
         )
     } else if run.views_bytes > run.bytes / 2 && scenario.nodes.count > 1 {
-        let found = format!(
+        let value = format!(
             "{} load balancers x {servers} servers",
             scenario.nodes.count
         );
         (
             "nodes.count".to_owned(),
-            found,
+            value,
             "simulate fewer load balancers, or fewer servers",
         )
     } else {
@@ -314,12 +328,13 @@ pub fn error(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError> {
     );
     Some(
         ConfigError::new(key, problem)
-            .found(found)
+            .found(value)
             .allowed(allowed)
             .fix(fix),
     )
 }
 
+/// Formats a size with a binary unit: `1.5 GiB`.
 pub fn show(bytes: u64) -> String {
     let units = ["bytes", "KiB", "MiB", "GiB", "TiB"];
     let power = (bytes.max(1).ilog2() / 10).min(4) as usize;

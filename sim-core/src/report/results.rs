@@ -1,6 +1,7 @@
-//! All that a command has simulated. What it prints and writes is made of [`Results`], and of nothing else.
+//! The results of a command. Everything that it prints or writes is derived from [`Results`].
 //!
-//! Means, intervals and verdicts are worked out here, from the runs, whenever somebody asks for them.
+//! Only the metrics of the individual runs are stored. Means, confidence intervals and verdicts are
+//! computed from them on demand.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,83 +22,94 @@ use crate::model::result::{KindResult, Outcome, RunResult};
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
 /// outcomes, latencies and time to first token.
 const KIND_METRICS: usize = MetricId::FirstTokenMsP99 as usize + 1;
-/// A mean is a lower bound if the waits of such requests make up more than this share of it.
-const UNSEEN_MOST: f64 = 0.01;
+/// The mean latency is a lower bound if unfinished requests contribute more than this share of it.
+const MAX_UNFINISHED_CONTRIBUTION: f64 = 0.01;
 
+/// The results of a scenario or a sweep.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
-    /// Of the sweep or the scenario.
+    /// Name of the sweep or the scenario.
     pub name: String,
+    /// The inputs from which the results were produced.
     pub inputs: Inputs,
-    /// Keys that vary, besides the policy.
+    /// The keys that a sweep varies, apart from the policy.
     pub axes: Vec<String>,
-    /// Metrics that the sweep names; none: the usual ones.
+    /// The metrics that the sweep file names. Empty if it names none.
     pub metrics: Vec<&'static Metric>,
-    /// Those with equal values, one for each policy, stand together.
+    /// One point for each policy in each setting. The points of one setting are adjacent.
     pub points: Vec<Point>,
 }
 
-/// The texts that everything follows from: so results can be read without the files.
+/// The inputs of a command. They are stored with the results, so that those can be loaded without
+/// the original files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Inputs {
     /// Text of the sweep file, if there is one.
     pub sweep: Option<String>,
+    /// Text of the scenario file.
     pub scenario: String,
-    /// Values of `--set`.
+    /// The keys and values given with `--set`.
     pub overrides: Vec<(String, String)>,
-    /// Texts of small files that the scenario names, by name.
+    /// Contents of the small files that the scenario refers to, by file name.
     pub files: BTreeMap<String, String>,
-    /// Digests of traces that it names, by name.
+    /// Digests of the traces that the scenario refers to, by file name.
     pub traces: BTreeMap<String, String>,
 }
 
-/// One policy in one setting.
+/// The runs of one policy in one setting, that is, for one combination of a sweep's axis values.
 #[derive(Clone, Debug)]
 pub struct Point {
-    /// With the other policies of the setting, as it was run: with the warm-up that was found.
+    /// The scenario as it was run, with an automatic warm-up filled in. It includes the other
+    /// policies of the setting.
     pub scenario: Arc<Scenario>,
-    /// Index of the policy there.
+    /// Index of the policy in the scenario.
     pub index: usize,
-    /// Name of the policy; a second one of its kind is `random-2`.
+    /// Label of the policy. Repeated names get a suffix, as in `random-2`.
     pub policy: String,
-    /// For each axis, as in the sweep file.
+    /// The value of each axis, as written in the sweep file.
     pub values: Vec<String>,
-    /// Whether the pilot run that looked for the end of the warm-up found a steady state; `None` if the warm-up was given.
+    /// Whether the pilot run for `warmup = "auto"` found a steady state, or `None` if the warm-up
+    /// was given.
     pub is_settled: Option<bool>,
-    /// Number of the point that it is compared with.
+    /// Index of the point that this one is compared with.
     pub baseline: Option<usize>,
-    /// In the order of the replications.
+    /// The runs, ordered by replication.
     pub runs: Vec<Run>,
 }
 
-/// A replication.
+/// One replication of a point.
 #[derive(Clone, Debug)]
 pub struct Run {
+    /// Number of the replication, starting at 0.
     pub replication: u32,
-    /// An error is that of the run.
+    /// The metrics, or the error message if the run failed.
     pub outcome: Result<Figures, String>,
-    /// Servers, intervals and histograms: of a scenario only, a sweep has too many.
+    /// The full result, with servers, time series and histograms. Sweeps have too many runs to keep
+    /// it.
     pub details: Option<Arc<RunResult>>,
 }
 
-/// What is kept of every run.
+/// The metrics of one run. This is what is kept of every run, even in a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
-    /// In the order of [`METRICS`]; `None` if unknown.
+    /// The values in the order of [`METRICS`]. An unknown value is `None`.
     pub metrics: Vec<Option<f64>>,
+    /// How the queues grew during the run, which the verdict needs.
     pub growth: Growth,
-    /// Of the fleets behind, in the order of the scenario, and then of the kinds of requests.
+    /// The metrics of each dependency in scenario order, followed by those of each request kind.
+    #[serde(rename = "behind")]
     pub behind: Vec<Self>,
 }
 
 impl Figures {
+    /// Computes all metrics of a run, including those of its dependencies and request kinds.
     pub fn of(scenario: &Scenario, result: &RunResult) -> Self {
         let value = |metric: &Metric, result: &RunResult| {
             (metric.get)(scenario, result).filter(|value| value.is_finite())
         };
         let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
         let behind = result.behind.iter().enumerate();
-        let behind = behind.map(|(place, own)| Self::of(&scenario.to_run(place), own));
+        let behind = behind.map(|(index, result)| Self::of(&scenario.to_run(index), result));
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
             let KindResult {
                 measured,
@@ -108,13 +120,13 @@ impl Figures {
             let unfinished_ns = result
                 .unfinished_ns
                 .filter(|_| measured.of(Outcome::InFlight) > 0);
-            let own = RunResult {
+            let kind_result = RunResult {
                 measured,
                 latency,
                 latency_sum_ns,
                 unfinished_ns,
                 first_token,
-                // Goals are for the usual requests.
+                // Goals apply only to the default request kind, which comes last.
                 late: if kind == scenario.requests.len() {
                     result.late
                 } else {
@@ -124,7 +136,7 @@ impl Figures {
             };
             let mut metrics: Vec<_> = METRICS[..KIND_METRICS]
                 .iter()
-                .map(|metric| value(metric, &own))
+                .map(|metric| value(metric, &kind_result))
                 .collect();
             metrics.resize(METRICS.len(), None);
             Self {
@@ -157,15 +169,17 @@ impl Figures {
         self.metrics[id as usize]
     }
 
+    /// Returns the value at a resolved position, or `None` if it is unknown.
     pub fn value_at(&self, Place { fleet, metric }: Place) -> Option<f64> {
-        self.of_fleet(fleet).value(metric)
+        self.scope(fleet).value(metric)
     }
 
-    fn of_fleet(&self, fleet: Option<usize>) -> &Self {
-        fleet.map_or(self, |place| &self.behind[place])
+    fn scope(&self, fleet: Option<usize>) -> &Self {
+        fleet.map_or(self, |index| &self.behind[index])
     }
 
-    /// Whether the value of a latency is at least that, since requests had not ended with the run.
+    /// Returns whether `value` is only a lower bound of the metric, because some requests were
+    /// still in flight at the end of the run.
     fn is_lower_bound(&self, id: MetricId, value: f64) -> bool {
         let Some(waited_ms) = self.value(MetricId::UnfinishedMsMin) else {
             return false;
@@ -175,22 +189,24 @@ impl Figures {
                 .value(MetricId::InFlight)
                 .zip(self.value(MetricId::Arrived))
                 .map_or(0.0, |(unfinished, arrived)| unfinished / arrived);
-            return unfinished_share * waited_ms > UNSEEN_MOST * value;
+            return unfinished_share * waited_ms > MAX_UNFINISHED_CONTRIBUTION * value;
         }
         (id.is_latency() || id.is_time_to_first_token()) && value >= waited_ms
     }
 }
 
-/// Where the value of a metric is in [`Figures`].
+/// The position of a metric's value in [`RunMetrics`]. It is only valid for the scenario for which
+/// it was resolved.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Place {
-    /// A fleet behind, or a kind of requests.
+    /// Index of the dependency or request kind, or `None` for the front tier.
     fleet: Option<usize>,
     metric: MetricId,
 }
 
 impl Place {
-    /// That of `utilisation`, of `database.utilisation`, or of `export.success_rate`.
+    /// Locates a metric that a user named, such as `utilisation`, `database.utilisation` or
+    /// `export.success_rate`.
     pub fn of(scenario: &Scenario, name: &str) -> Option<Self> {
         Self::resolve(scenario, MetricRef::parse(name)?)
     }
@@ -218,7 +234,7 @@ impl Place {
 }
 
 impl Point {
-    /// A policy of a scenario, without runs.
+    /// Creates a point without runs for the policy with the given index and label.
     pub fn new(scenario: Arc<Scenario>, index: usize, policy: String) -> Self {
         let (values, runs) = (Vec::new(), Vec::new());
         Self {
@@ -232,54 +248,58 @@ impl Point {
         }
     }
 
-    /// The fleets behind under this policy, in the order of the scenario.
+    /// Returns a point for each dependency under this policy, in scenario order.
     pub fn behind(&self) -> Vec<Self> {
-        let run = |run: &Run, place: usize| Run {
+        let run = |run: &Run, index: usize| Run {
             replication: run.replication,
             outcome: run
                 .outcome
                 .clone()
-                .map(|mut own| own.behind.swap_remove(place)),
+                .map(|mut metrics| metrics.behind.swap_remove(index)),
             details: run
                 .details
                 .as_ref()
-                .map(|run| Arc::clone(&run.behind[place])),
+                .map(|run| Arc::clone(&run.behind[index])),
         };
-        let point = |place: usize| Self {
+        let point = |index: usize| Self {
             scenario: Arc::new(Scenario {
                 seed: self.scenario.seed,
-                ..self.scenario.to_run(place)
+                ..self.scenario.to_run(index)
             }),
             index: 0,
-            runs: self.runs.iter().map(|own| run(own, place)).collect(),
+            runs: self
+                .runs
+                .iter()
+                .map(|parent_run| run(parent_run, index))
+                .collect(),
             ..self.clone()
         };
         (0..self.scenario.behind.len()).map(point).collect()
     }
 
-    /// The figures of the runs that did not fail.
+    /// Returns the metrics of the runs that did not fail.
     pub fn figures(&self) -> impl Iterator<Item = &Figures> {
         self.runs.iter().filter_map(|run| run.outcome.as_ref().ok())
     }
 
-    /// The results of runs that have them.
+    /// Returns the full results of the runs that have kept them.
     pub fn details(&self) -> impl Iterator<Item = &RunResult> {
         self.runs.iter().filter_map(|run| run.details.as_deref())
     }
 
-    /// Runs that failed.
+    /// Returns the number of runs that failed.
     pub fn failed(&self) -> usize {
         self.runs.len() - self.figures().count()
     }
 
-    /// The mean of a metric in the fleet in front, and in each of those behind.
+    /// Returns the mean of a metric in the front tier, followed by its mean in each dependency.
     pub fn by_fleet(&self, id: MetricId) -> Vec<Option<f64>> {
         let dependencies = self.scenario.behind.iter();
         let means = dependencies.map(|dependency| self.mean(id.in_scope(&dependency.name)));
         std::iter::once(self.mean(id)).chain(means).collect()
     }
 
-    /// The values of a metric, by replication.
+    /// Returns the known values of a metric, each with the number of its replication.
     pub fn values_of<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Vec<(u32, f64)> {
         let Some(place) = Place::resolve(&self.scenario, metric.into()) else {
             return Vec::new();
@@ -289,10 +309,11 @@ impl Point {
         self.runs.iter().filter_map(value).collect()
     }
 
-    /// The mean of a metric with its 95 % interval; `None` if no run has a value.
+    /// Returns the mean of a metric with its 95% confidence interval, or `None` if no run has a
+    /// value.
     pub fn estimate<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Interval> {
         let Place { fleet, metric } = Place::resolve(&self.scenario, metric.into())?;
-        let figures = || self.figures().map(|figures| figures.of_fleet(fleet));
+        let figures = || self.figures().map(|figures| figures.scope(fleet));
         let is_lower_bound = figures().any(|figures| {
             figures
                 .value(metric)
@@ -305,33 +326,37 @@ impl Point {
         })
     }
 
+    /// Returns the mean of a metric over the replications, or `None` if no run has a value.
     pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
         self.estimate(metric).map(|estimate| estimate.mean)
     }
 
-    /// The mean of any figure of the runs that have details.
-    pub fn estimate_of(&self, figure: impl Fn(&RunResult) -> Option<f64>) -> Option<Interval> {
-        mean(self.details().map(figure))
+    /// Returns the mean and confidence interval of a value that is computed from each full result.
+    pub fn estimate_of(&self, value: impl Fn(&RunResult) -> Option<f64>) -> Option<Interval> {
+        mean(self.details().map(value))
     }
 
-    /// A metric minus that of another point, from replications that both finished: they share their random draws.
+    /// Returns this point's metric minus that of `other`. The values are paired by replication,
+    /// because equal replications share their random draws.
     pub fn difference(&self, other: &Self, metric: &Metric) -> Option<PairedDifference> {
-        let (own, others) = pairs(&self.values_of(metric), &other.values_of(metric));
-        paired_difference(&own, &others, CONFIDENCE)
+        let (values, other_values) = pairs(&self.values_of(metric), &other.values_of(metric));
+        paired_difference(&values, &other_values, CONFIDENCE)
     }
 
-    /// Whether the figures describe a steady state; `None` if every run failed.
+    /// Returns the verdict over all replications, or `None` if every run failed.
     pub fn verdict(&self) -> Option<Verdict> {
         let figures: Vec<&Figures> = self.figures().collect();
         (!figures.is_empty()).then(|| judge(&figures))
     }
 
-    /// The same in a word; empty if every run failed.
+    /// Returns the name of the verdict as CSV files have it, or an empty string if every run
+    /// failed.
     pub fn verdict_word(&self) -> String {
         self.verdict()
             .map_or_else(String::new, |verdict| verdict.to_string())
     }
 
+    /// Returns whether the runs reached a steady state. Returns `false` if every run failed.
     pub fn is_steady(&self) -> bool {
         self.verdict().is_some_and(Verdict::is_steady)
     }
@@ -346,19 +371,19 @@ impl Point {
         Some((1.0 - on_time / mean(MetricId::Arrived)?).max(0.0))
     }
 
-    /// Latencies of all runs that have details.
+    /// Merges the latency histograms of all runs that have kept their full results.
     pub fn latency(&self) -> LatencyTable {
         let mut latency = LatencyTable::default();
         self.details().for_each(|run| latency.merge(&run.latency));
         latency
     }
 
-    /// The policy with its parameters.
+    /// Returns the policy with its parameters.
     pub fn config(&self) -> &PolicyConfig {
         &self.scenario.policies[self.index]
     }
 
-    /// Its parameters as `key=value`, joined by `;`.
+    /// Returns the policy's parameters as `key=value` pairs, joined by `;`.
     pub fn params(&self) -> String {
         self.config().params()
     }
@@ -369,15 +394,15 @@ fn mean(values: impl Iterator<Item = Option<f64>>) -> Option<Interval> {
 }
 
 impl Results {
-    /// The same for each fleet behind, with its name.
+    /// Returns the name and the results of each dependency.
     pub fn behind(&self) -> Vec<(String, Self)> {
         let all: Vec<Vec<Point>> = self.points.iter().map(Point::behind).collect();
         let fleets = self
             .points
             .first()
             .map_or(&[][..], |point| &point.scenario.behind);
-        let results = |(place, fleet): (usize, &FleetBehind)| {
-            let points = all.iter().map(|behind| behind[place].clone()).collect();
+        let results = |(index, fleet): (usize, &FleetBehind)| {
+            let points = all.iter().map(|behind| behind[index].clone()).collect();
             (
                 fleet.name.clone(),
                 Self {
@@ -389,42 +414,46 @@ impl Results {
         fleets.iter().enumerate().map(results).collect()
     }
 
-    /// The metrics that tables have: all, or those that are named, those of fleets behind last.
+    /// Returns the metrics for tables and JSON.
+    ///
+    /// These are the metrics that the sweep names, with the scoped ones last. If it names none,
+    /// they are all metrics, followed by those of each request kind.
     pub fn reported(&self) -> Vec<&'static Metric> {
         let named = |metric: &&Metric| self.metrics.iter().any(|other| other.name == metric.name);
-        let own = METRICS
+        let unscoped = METRICS
             .iter()
             .filter(|metric| self.metrics.is_empty() || named(metric));
         let first = self.points.first().filter(|_| self.metrics.is_empty());
         let kinds = first
             .into_iter()
             .flat_map(|first| first.scenario.kind_names());
-        let of_kinds = kinds.flat_map(|kind| {
+        let per_kind = kinds.flat_map(|kind| {
             METRICS[..KIND_METRICS]
                 .iter()
                 .map(move |metric| metric.id.in_scope(kind).metric())
         });
-        own.chain(self.metrics.iter().copied().filter(|m| m.scope.is_some()))
-            .chain(of_kinds)
+        unscoped
+            .chain(self.metrics.iter().copied().filter(|m| m.scope.is_some()))
+            .chain(per_kind)
             .collect()
     }
 
-    /// The runs of all points, those that several share counted for each.
+    /// Returns the runs of all points. A run that several points share appears once for each.
     pub fn runs(&self) -> impl Iterator<Item = &Run> {
         self.points.iter().flat_map(|point| &point.runs)
     }
 
-    /// Of these, those that failed.
+    /// Returns the number of failed runs over all points.
     pub fn failed(&self) -> usize {
         self.points.iter().map(Point::failed).sum()
     }
 
-    /// The labels of all policies, each once, in the order of their first points.
+    /// Returns the distinct policy labels, in order of first appearance.
     pub fn policies(&self) -> Vec<&str> {
         unique(self.points.iter().map(|point| point.policy.as_str()))
     }
 
-    /// Most runs of a point.
+    /// Returns the largest number of runs of any point.
     pub fn replications(&self) -> usize {
         self.points
             .iter()
@@ -433,7 +462,7 @@ impl Results {
             .unwrap_or(0)
     }
 
-    /// The scenario, unless there are several.
+    /// Returns the scenario, or `None` for a sweep.
     pub fn scenario(&self) -> Option<&Arc<Scenario>> {
         let first = self.points.first().filter(|_| self.inputs.sweep.is_none());
         first.map(|point| &point.scenario)
@@ -448,7 +477,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latencies_beyond_what_was_seen_are_lower_bounds() {
+    fn unfinished_requests_make_long_latencies_lower_bounds() {
         for (name, waited_ms, unfinished, expected) in [
             (LatencyMsP99, Some(5_000.0), 1.0, true),
             (LatencyMsP99, Some(5_001.0), 1.0, false),
@@ -468,14 +497,14 @@ mod tests {
                 details: None,
             };
             let point = Point::new(Arc::new(crate::tests::fleet("")), 0, String::new());
-            let found = Point {
+            let estimate = Point {
                 runs: vec![run(&first), run(&second)],
                 ..point
             }
             .estimate(name);
-            let found = found.expect("two values");
+            let estimate = estimate.expect("two values");
             assert_eq!(
-                (found.mean, found.is_lower_bound),
+                (estimate.mean, estimate.is_lower_bound),
                 (2_650.0, expected),
                 "{name:?}"
             );

@@ -1,27 +1,31 @@
-//! Whether the measured figures describe a steady state.
+//! Decides whether the measured metrics describe a steady state.
 //!
-//! The rule, over all replications of a policy together; the first match wins:
+//! The rules look at all replications of a policy together. The first one that matches wins:
 //!
-//! 1. `overloaded`: less than 99 % of the requests were answered in time, and the servers could not do more: the requests
-//!    were too much work (`offered_load >= 1`), or with retries and the like (`utilisation > 0.95`).
-//! 2. `backlogged`: work piled up. The mean over the last tenth of the measurement window is more than 1.5 times that of
-//!    the first tenth, and higher by more than chance explains, for one of:
-//!    * the requests in service or waiting, at all servers and load balancers. Chance: 2 % of the requests that arrived
-//!      between the two tenths; nothing if `offered_load >= 1`.
-//!    * those that wait, so that many long requests in service do not hide a queue. Chance: the same 2 %, at any load.
-//!    * the longest queue of a server, so that one slow server in a large fleet is found. Chance: 6 times the square
-//!      root of the number of attempts that a server received on average.
+//! 1. `overloaded`: less than 99% of the requests succeeded, and the servers could not do more.
+//!    Either the requests alone were too much work (`offered_load >= 1`), or retries and other
+//!    additional work saturated the servers (`utilisation > 0.95`).
+//! 2. `backlogged`: work piled up, so the latencies depend on the length of the run. One of three
+//!    quantities is more than 1.5 times as high in the last tenth of the measurement window as in
+//!    the first tenth, and the increase exceeds an allowance for noise:
+//!    * All requests in service or waiting. The allowance is 2% of the arrivals between the two
+//!      tenths, or zero if `offered_load >= 1`.
+//!    * Only the waiting requests, so that many long requests in service cannot hide a queue. The
+//!      allowance is 2% of those arrivals at any load.
+//!    * The longest server queue, which reveals one slow server in a large fleet. The allowance is
+//!      6 times the square root of the mean number of attempts per server.
+//! 3. `refusing`: more than 1% of the requests met a full server or found no eligible one, although
+//!    there is spare capacity (`offered_load < 0.8`). The usual cause is herding.
+//! 4. `failing`: more than 0.1% of the requests failed.
+//! 5. `stable`: none of the above.
 //!
-//!    The latencies depend on how long the run was.
-//! 3. `refusing`: more than 1 % of the requests were refused by full servers or found no eligible one, though a fifth of all
-//!    slots would be free if all were served (`offered_load < 0.8`). The usual cause is herding. The state is steady.
-//! 4. `failing`: more than one request in 1 000 failed. The state is steady.
-//! 5. `stable`: none of these.
+//! The last three verdicts describe a steady state.
 //!
-//! Why these limits: what servers cannot keep up with is a share of the arrivals. It grows with the run, while the
-//! fluctuations of a stable queue do not, so a longer run or more replications make the status more certain. A slower growth
-//! cannot be told from chance. At a server that is exactly full, `n` arrivals and `n` completions differ by a standard
-//! deviation of `sqrt(2 n)` or so, and 6 `sqrt(n)` is 4 of them.
+//! The allowances have this form because excess work is a share of the arrivals. It grows with the
+//! length of the run, while the fluctuations of a stable queue do not. Longer runs and more
+//! replications therefore make the verdict more certain, and slower growth cannot be distinguished
+//! from noise. At a server with a load of exactly 1, `n` arrivals and `n` completions differ by a
+//! standard deviation of about `sqrt(2 n)`, so `6 sqrt(n)` is about four standard deviations.
 
 use std::fmt;
 
@@ -32,35 +36,45 @@ use super::results::Figures;
 use crate::config::Scenario;
 use crate::model::result::{Bin, RunResult};
 
-/// Success rate below which a system with more load than capacity is overloaded.
-const SUCCESS_LEAST: f64 = 0.99;
-/// Least share of failed requests that is named.
+/// Below this success rate, a saturated fleet is overloaded. Its complement is the share of refused
+/// requests above which a fleet is refusing.
+const MIN_SUCCESS_RATE: f64 = 0.99;
+/// A policy is failing above this error rate.
 pub const FAILED_LEAST: f64 = 1e-3;
-/// Least growth of the number of requests at the servers that counts as a pile-up.
-const GROWTH_FACTOR: f64 = 1.5;
-/// The same, as a share of the arrivals.
-const GROWTH_SHARE: f64 = 0.02;
-/// The same at one server, in square roots of the attempts it received.
-const GROWTH_ROOTS: f64 = 6.0;
-/// Load below which there should be a slot for every request.
-const LOAD_LOW: f64 = 0.8;
-/// Utilisation above which servers have no time left.
+/// Work piles up only if a queue grows by more than this factor.
+const MIN_GROWTH_FACTOR: f64 = 1.5;
+/// Allowance for noise in the growth of all queues together, as a share of the arrivals.
+const TOTAL_NOISE_SHARE: f64 = 0.02;
+/// Allowance for noise in the growth of the longest queue, in square roots of the attempts per
+/// server.
+const LONGEST_QUEUE_NOISE_FACTOR: f64 = 6.0;
+/// Below this offered load, every request should find a free slot.
+const LOW_LOAD: f64 = 0.8;
+/// Above this utilization, servers count as saturated.
 pub const BUSY: f64 = 0.95;
 
+/// How well a policy copes with its load, from best to worst. The module documentation has the
+/// exact rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
+    /// Nearly all requests succeed, and queues do not grow.
     Stable,
+    /// More than 0.1% of the requests fail.
     Failing,
+    /// Requests are refused although the fleet has spare capacity.
     Refusing,
+    /// Queues keep growing.
     Backlogged,
+    /// The servers are saturated and requests fail.
     Overloaded,
 }
 
 impl Verdict {
-    /// Those of a steady state.
+    /// The verdicts that describe a steady state.
     pub const STEADY: [Self; 3] = [Self::Stable, Self::Failing, Self::Refusing];
 
+    /// Returns whether the metrics are independent of the length of the run.
     pub fn is_steady(self) -> bool {
         Self::STEADY.contains(&self)
     }
@@ -78,29 +92,30 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// How a run's measured part ended beside how it began, for the verdict.
+/// Compares the queues at the start and at the end of a run's measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Growth {
-    /// Sample intervals in a tenth of the window; 0 if it has too few to show growth.
+    /// Number of sample intervals in a tenth of the window, or 0 if there are too few to show growth.
     tenth: u64,
-    /// Requests at servers and load balancers, summed over the first tenth of the intervals, and the last.
+    /// Requests at servers and load balancers, summed over the first tenth and over the last tenth.
     present: [u64; 2],
-    /// The same of those that wait.
+    /// Waiting requests, summed over the first tenth and over the last tenth.
     #[serde(default)]
     waiting: [u64; 2],
-    /// The same of the most requests that wait at one server.
+    /// Length of the longest server queue, summed over the first tenth and over the last tenth.
     longest: [u64; 2],
-    /// Requests that arrived from the middle of the first tenth to that of the last.
+    /// Requests that arrived between the middle of the first tenth and the middle of the last.
     arrived: u64,
     /// Mean number of attempts that a server received in the window.
     received: u64,
 }
 
 impl Growth {
+    /// Extracts the growth from the time series of a run.
     pub fn of(scenario: &Scenario, result: &RunResult) -> Self {
         let bins = columns::window_bins(scenario, result);
         let tenth = bins.len().div_ceil(10);
-        // A beginning and an end that overlap show no growth.
+        // The first and the last tenth must not overlap.
         if bins.len() < 2 * tenth.max(1) {
             return Self::default();
         }
@@ -121,9 +136,9 @@ impl Growth {
     }
 }
 
-/// The verdict on the replications of one policy. Without any: `Stable`.
+/// Returns the verdict on the replications of one policy. Without replications it is `Stable`.
 pub fn judge(replications: &[&Figures]) -> Verdict {
-    // NaN without values: neither above nor below a limit.
+    // Without values the mean is NaN, which is neither above nor below any threshold.
     let mean = |metric: MetricId| {
         let values: Vec<f64> = replications
             .iter()
@@ -139,12 +154,12 @@ pub fn judge(replications: &[&Figures]) -> Verdict {
             .sum::<f64>()
     };
     let (arrived, ok) = (sum(MetricId::Arrived), sum(MetricId::Ok));
-    if (load >= 1.0 || utilisation > BUSY) && ok / arrived < SUCCESS_LEAST {
+    if (load >= 1.0 || utilisation > BUSY) && ok / arrived < MIN_SUCCESS_RATE {
         Verdict::Overloaded
     } else if has_piled_up(replications, load >= 1.0) {
         Verdict::Backlogged
-    } else if (load.is_nan() || load < LOAD_LOW)
-        && (sum(MetricId::Full) + sum(MetricId::Rejected)) / arrived > 1.0 - SUCCESS_LEAST
+    } else if (load.is_nan() || load < LOW_LOAD)
+        && (sum(MetricId::Full) + sum(MetricId::Rejected)) / arrived > 1.0 - MIN_SUCCESS_RATE
     {
         Verdict::Refusing
     } else if ok / arrived < 1.0 - FAILED_LEAST {
@@ -156,22 +171,22 @@ pub fn judge(replications: &[&Figures]) -> Verdict {
 
 fn has_piled_up(replications: &[&Figures], is_overfull: bool) -> bool {
     let growths = || replications.iter().map(|run| &run.growth);
-    // They are equally long.
+    // All replications have the same length.
     let tenth = growths().map(|growth| growth.tenth).min().unwrap_or(0) as f64;
-    let grew = |ends: fn(&Growth) -> [u64; 2], by_chance: f64| {
+    let grew = |ends: fn(&Growth) -> [u64; 2], noise: f64| {
         let [first, last] = [0, 1].map(|end| growths().map(|g| ends(g)[end]).sum::<u64>() as f64);
-        last > GROWTH_FACTOR * first && (last - first) / tenth > by_chance
+        last > MIN_GROWTH_FACTOR * first && (last - first) / tenth > noise
     };
     let sum = |get: fn(&Growth) -> u64| growths().map(get).sum::<u64>() as f64;
-    let by_chance = GROWTH_SHARE * sum(|growth| growth.arrived);
+    let noise = TOTAL_NOISE_SHARE * sum(|growth| growth.arrived);
     tenth > 0.0
         && (grew(
             |growth| growth.present,
-            if is_overfull { 0.0 } else { by_chance },
-        ) || grew(|growth| growth.waiting, by_chance)
+            if is_overfull { 0.0 } else { noise },
+        ) || grew(|growth| growth.waiting, noise)
             || grew(
                 |growth| growth.longest,
-                GROWTH_ROOTS * sum(|growth| growth.received).sqrt(),
+                LONGEST_QUEUE_NOISE_FACTOR * sum(|growth| growth.received).sqrt(),
             ))
 }
 
@@ -188,8 +203,8 @@ mod tests {
         super::judge(&figures.iter().collect::<Vec<_>>())
     }
 
-    /// A run with 100 arrivals in each of 100 intervals, at this load, in which the number of waiting requests
-    /// goes linearly from one value to another and one in `lost` requests is refused. A server received 133 attempts.
+    /// Judges a run with 100 arrivals in each of 100 intervals and 133 attempts per server. The
+    /// number of waiting requests changes linearly, and one in `lost` requests is refused.
     fn verdict((from, to): (u64, u64), load: f64, lost: u64) -> Verdict {
         let (scenario, mut result) = (fixture::scenario(), fixture::result());
         for (i, bin) in (0_u64..).zip(&mut result.series) {
@@ -205,10 +220,10 @@ mod tests {
         judge(&scenario, &[result])
     }
 
-    /// Goal: a queue that only grows is found, also if it is one of many or at a load balancer; one that comes and goes
-    /// is not. Method: 100 intervals with 1 000 arrivals and this queue.
+    /// A growing queue is detected even if it is one of many or is at a load balancer. A queue that
+    /// comes and goes is not.
     #[test]
-    fn one_queue_that_grows_is_no_steady_state() {
+    fn a_single_growing_queue_means_backlogged() {
         type Queue = fn(u64) -> u64;
         let queues: [(Queue, Verdict); 2] = [
             (|i| 2 * i, Verdict::Backlogged),
@@ -228,7 +243,7 @@ mod tests {
                 bin.queued = 20 * queue(i);
             }
             assert_eq!(judge(&scenario, &[result.clone()]), expected);
-            // Far more are in service than wait.
+            // Many requests in service must not hide the queue.
             result
                 .series
                 .iter_mut()
@@ -238,13 +253,13 @@ mod tests {
     }
 
     #[test]
-    fn only_growth_beyond_chance_and_losses_above_full_load_are_unstable() {
+    fn the_verdict_follows_from_growth_load_and_losses() {
         for (waiting, load, lost, expected) in [
             ((50, 50), 0.9, 0, Verdict::Stable),
-            // Growth by more than 2 % of the arrivals between the middles of the first and last tenth.
+            // The queue grows by more than 2% of the arrivals.
             ((0, 300), 0.9, 0, Verdict::Backlogged),
             ((0, 100), 0.9, 0, Verdict::Stable),
-            // Growth by less than half.
+            // The queue grows by less than a factor of 1.5.
             ((2000, 2900), 0.9, 0, Verdict::Stable),
             ((0, 100), 1.01, 0, Verdict::Backlogged),
             ((50, 50), 1.2, 50, Verdict::Overloaded),
@@ -252,7 +267,7 @@ mod tests {
             ((50, 50), 0.7, 50, Verdict::Refusing),
             ((50, 50), 0.7, 100, Verdict::Failing),
             ((50, 50), 0.7, 1000, Verdict::Stable),
-            // Exactly 99 % answered is enough.
+            // A success rate of exactly 99% is not an overload.
             ((50, 50), 1.2, 100, Verdict::Failing),
         ] {
             assert_eq!(

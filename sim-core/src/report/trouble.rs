@@ -1,23 +1,27 @@
-//! How long an accident does harm.
+//! Measures how long a system takes to recover from a fault.
 
 use super::columns::window_bins;
-use super::worst::Part;
+use super::worst::Period;
 use crate::base::time::{Nanos, SECOND};
 use crate::config::Scenario;
 use crate::model::result::{Bin, RunResult};
 
-/// Requests that a part needs, for a p99 that is not chance.
-const REQUESTS_MIN: u64 = 1000;
+/// Each period needs this many requests, so that its p99 is not dominated by noise.
+const MIN_REQUESTS: u64 = 1000;
 
-/// What is bad: a larger share of failed requests, or a longer p99 [ns].
+/// The thresholds above which a period violates the SLO.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Limits {
+    /// Highest acceptable error rate.
     pub failed_share: f64,
+    /// Highest acceptable p99 latency.
     pub p99_ns: f64,
 }
 
-/// From the beginning of the measured part to the end of its last bad second [ns], in all replications together; 0 without any. With
-/// few requests, parts are longer than a second.
+/// Returns the time from the start of the measurement window to the end of the last period that
+/// exceeds `limits`, or 0 if none does.
+///
+/// All replications are pooled. A period is one second long, or longer if there are few requests.
 pub fn trouble_ns(scenario: &Scenario, replications: &[&RunResult], limits: Limits) -> Nanos {
     let runs: Vec<&[Bin]> = replications
         .iter()
@@ -26,14 +30,15 @@ pub fn trouble_ns(scenario: &Scenario, replications: &[&RunResult], limits: Limi
     let length = runs.iter().map(|bins| bins.len()).min().unwrap_or(0);
     let requests: u64 = replications.iter().map(|run| run.measured.arrived).sum();
     let interval_ns = scenario.engine.sample_interval_ns.max(1);
-    let a_second = SECOND.div_ceil(interval_ns) as usize;
-    let enough = (length as u64 * REQUESTS_MIN).div_ceil(requests.max(1)) as usize;
-    let size = a_second.max(enough).max(1);
+    let bins_per_second = SECOND.div_ceil(interval_ns) as usize;
+    let bins_for_enough_requests =
+        (length as u64 * MIN_REQUESTS).div_ceil(requests.max(1)) as usize;
+    let size = bins_per_second.max(bins_for_enough_requests).max(1);
     let is_bad = |first: &usize| {
         let bins = runs
             .iter()
             .flat_map(|bins| &bins[*first..(first + size).min(length)]);
-        let Part { counts, p99_ns } = Part::new(bins);
+        let Period { counts, p99_ns } = Period::new(bins);
         counts.failed_share() > limits.failed_share || p99_ns > limits.p99_ns
     };
     let last = (0..length).step_by(size).rev().find(is_bad);
@@ -46,9 +51,9 @@ mod tests {
     use crate::base::time::MILLISECOND;
     use crate::report::columns::fixture;
 
-    /// 100 parts of 100 ms with 1 000 requests each: some fail, or are slow.
+    /// Each run has 100 intervals of 100 ms with 1,000 requests each.
     #[test]
-    fn trouble_ends_with_the_last_bad_second() {
+    fn recovery_takes_until_the_end_of_the_last_bad_second() {
         let mut scenario = fixture::scenario();
         scenario.engine.sample_interval_ns = 100 * MILLISECOND;
         scenario.warmup_ns = 0;

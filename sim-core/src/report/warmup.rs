@@ -1,4 +1,4 @@
-//! How much of the beginning of a run to leave out: MSER-5.
+//! Finds the length of a run's warm-up with the MSER-5 rule.
 //!
 //! A run starts with idle servers, which biases its first observations. The *marginal standard error
 //! rule* (White 1997, "An effective truncation heuristic for bias reduction in simulation output",
@@ -8,35 +8,37 @@
 //! z(d) = sum over i = d+1 ..= n of (x_i - mean of those)^2  /  (n - d)^2
 //! ```
 //!
-//! is smallest: the squared standard error of the mean of the rest, if they were independent. In
-//! *MSER-5* the `x_i` are means of 5 observations: the most robust of the rules compared by White, Cobb
-//! and Spratt (2000, "A comparison of five steady-state truncation heuristics for simulation", Winter
-//! Simulation Conference).
+//! is smallest. `z(d)` is the squared standard error of the mean of the remaining observations, if
+//! they were independent. In *MSER-5* each `x_i` is the mean of 5 observations. It was the most
+//! robust of the rules compared by White, Cobb and Spratt (2000, "A comparison of five steady-state
+//! truncation heuristics for simulation", Winter Simulation Conference).
 //!
-//! Only the first half is searched: near the end `z` is small by chance, because few values are left. If
-//! it is smallest at the middle, it was still falling there, and the run is too short.
+//! Only the first half is searched, because near the end so few values remain that `z` can be small
+//! by chance. A minimum at the midpoint means that `z` was still falling, so the run is too short.
 
+/// Number of observations per batch, the 5 in MSER-5.
 const BATCH: usize = 5;
-/// Fewest batches that the rule is applied to.
-const BATCHES_LEAST: usize = 10;
+/// The rule is only applied to series with at least this many batches.
+const MIN_BATCHES: usize = 10;
 
+/// How much of the start of a series to discard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Truncation {
-    /// Observations to leave out: a multiple of 5, at most half of all.
+    /// Number of observations to discard. It is a multiple of 5 and at most half of the series.
     pub observations: usize,
-    /// The series did not settle in its first half, or is shorter than 50 observations:
-    /// `observations` is half of it, and even that may not be enough.
+    /// Whether the series did not settle in its first half or has fewer than 50 observations. Half
+    /// of it is then discarded, which may not be enough.
     pub too_short: bool,
 }
 
-/// MSER-5 of finite observations taken at even intervals. Of equal `z` the smallest `d` counts. O(n).
+/// Applies MSER-5 to finite, evenly spaced observations, in O(n) time. Ties go to the smallest `d`.
 pub fn mser5(series: &[f64]) -> Truncation {
     let batches: Vec<f64> = series
         .chunks_exact(BATCH)
         .map(|batch| batch.iter().sum::<f64>() / BATCH as f64)
         .collect();
     let middle = batches.len() / 2;
-    if batches.len() < BATCHES_LEAST {
+    if batches.len() < MIN_BATCHES {
         return Truncation {
             observations: middle * BATCH,
             too_short: true,
@@ -49,10 +51,10 @@ pub fn mser5(series: &[f64]) -> Truncation {
     }
 }
 
-/// The `d` in the first half with the smallest `z(d)`.
+/// Returns the `d` in the first half with the smallest `z(d)`.
 ///
-/// Mean and sum of squares are updated from the last value backwards (Welford 1962): the difference of
-/// two sums would lose its digits where values are large.
+/// The mean and the sum of squares are updated backward from the last value (Welford 1962).
+/// Subtracting two sums instead would lose precision for large values.
 fn truncation(values: &[f64]) -> usize {
     let middle = values.len() / 2;
     let (mut count, mut mean, mut squares) = (0.0, 0.0, 0.0);
@@ -78,7 +80,7 @@ mod tests {
     use crate::base::ziggurat::Normal;
     use crate::report::warmup::*;
 
-    /// `z(d)` as it is written.
+    /// Computes `z(d)` directly from its definition.
     fn z(values: &[f64], d: usize) -> f64 {
         let rest = &values[d..];
         let n = rest.len() as f64;
@@ -86,10 +88,10 @@ mod tests {
         rest.iter().map(|x| (x - mean) * (x - mean)).sum::<f64>() / (n * n)
     }
 
-    /// Goal: the backward pass finds the smallest `z`. Method: noisy series that settle, on a large offset,
-    /// against the definition; equal up to rounding of the offset's squares.
+    /// Compares the backward pass with the definition, on noisy series that settle at a large
+    /// offset. The tolerance covers rounding in the squares of the offset.
     #[test]
-    fn the_truncation_minimises_the_definition() {
+    fn the_truncation_minimizes_z() {
         let normal = Normal::default();
         for seed in 0..400 {
             let mut stream = stream(seed, 0, Purpose::Demand, 0);
@@ -102,20 +104,20 @@ mod tests {
             let mut draw =
                 |i| offset - fall * libm::exp(-f64::from(i) / settling) + normal.draw(&mut stream);
             let values: Vec<f64> = (0..n as u32).map(&mut draw).collect();
-            let found = truncation(&values);
-            let least = (0..=n / 2)
+            let chosen = truncation(&values);
+            let min_z = (0..=n / 2)
                 .map(|d| z(&values, d))
                 .fold(f64::INFINITY, f64::min);
-            let excess = z(&values, found) - least;
+            let excess = z(&values, chosen) - min_z;
             assert!(
-                found <= n / 2 && excess <= 1e-9 * least + 1e-12,
-                "seed {seed}: {found} of {n}"
+                chosen <= n / 2 && excess <= 1e-9 * min_z + 1e-12,
+                "seed {seed}: {chosen} of {n}"
             );
         }
     }
 
     #[test]
-    fn what_has_not_settled_is_cut_off() {
+    fn the_transient_is_discarded() {
         let step = [[10.0; 10].as_slice(), &[0.0; 40]].concat();
         let rising: Vec<f64> = (0..1_000).map(f64::from).collect();
         for (series, observations, too_short) in [

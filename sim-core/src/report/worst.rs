@@ -1,9 +1,13 @@
-//! When a run went worst. Other figures of a run with a fault average the time before, during and after it.
+//! Finds the worst period of a run. The other metrics average over the times before, during and
+//! after a fault.
 //!
-//! The measured part of the time series is cut into equal parts. What is usual is the best tenth of them: the time before a
-//! long failure may be as short. A part is bad if the share of its requests that fail is over twice the usual one and 1 %. If
-//! none is, those are bad in which hardly any request ends, or whose p99 is over twice the usual one. Bad parts with hardly
-//! anything between them are one stretch. That with most failures counts, or else the longest.
+//! The measurement window is divided into equal periods. The reference for normal behavior is the
+//! best tenth of them, because the time before a long outage may be that short.
+//!
+//! A period is bad if its error rate exceeds twice the reference plus 1%. If no period is, latency
+//! decides instead: a period is bad if its p99 exceeds twice the reference, or if hardly any
+//! request ends in it. Bad periods that are close together form one stretch. The worst stretch is
+//! the one with the most failures or, by latency, the longest.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -13,42 +17,45 @@ use crate::base::time::Nanos;
 use crate::config::{Arrivals, Scenario};
 use crate::model::result::{Bin, Counts, Outcome, RunResult};
 
-/// Most parts.
-const PARTS_MAX: u64 = 100;
-/// Fewest parts that tell when.
-const PARTS_MIN: u64 = 10;
-/// Requests that a part needs: what becomes of a few is chance.
-const REQUESTS_MIN: u64 = 200;
-/// The same for its p99.
-const REQUESTS_MIN_P99: u64 = 500;
-/// A bad part has this many times the usual p99 or share of failures.
-const FACTOR: f64 = 2.0;
-/// And so many more failures, as a share of its requests.
-const FAILED_MORE: f64 = 0.01;
-/// Requests that arrive in a part in which none end, if that is no chance.
-const HANGING_LEAST: u64 = 100;
-/// Parts between two bad ones that do not end a stretch.
-const GAP: usize = 2;
+/// Maximum number of periods in the measurement window.
+const MAX_PERIODS: u64 = 100;
+/// With fewer periods than this, the result would not say when something happened.
+const MIN_PERIODS: u64 = 10;
+/// Each period needs this many requests for a meaningful error rate.
+const MIN_REQUESTS_FOR_ERRORS: u64 = 200;
+/// Each period needs this many requests for a meaningful p99.
+const MIN_REQUESTS_FOR_P99: u64 = 500;
+/// A bad period exceeds the reference p99 or error rate by more than this factor.
+const BAD_FACTOR: f64 = 2.0;
+/// The error rate of a bad period is higher by this amount in addition to [`BAD_FACTOR`].
+const ERROR_RATE_MARGIN: f64 = 0.01;
+/// A period is stalled if its arrivals exceed twice its completions by more than this number.
+const STALL_MARGIN: u64 = 100;
+/// A stretch continues across at most this many good periods.
+const MAX_GAP: usize = 2;
 
+/// The worst stretch of time in a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Worst {
-    /// From the start of the run [ns].
+    /// Start and end, in nanoseconds from the start of the run.
     pub time: Range<Nanos>,
-    /// The longest of a part, as the mean over replications [ns]; 0 if no request had a latency.
+    /// The highest p99 of any period in the stretch, or 0 if no request had a latency.
     pub p99_ns: f64,
-    /// The requests that arrived and ended in it.
+    /// The requests that arrived and those that ended in the stretch.
     pub counts: Counts,
 }
 
-/// A part of the time series, in all replications together.
+/// Consecutive intervals of the time series, pooled over all replications.
 #[derive(Clone, Copy, Default)]
-pub struct Part {
+pub(super) struct Period {
     pub counts: Counts,
-    /// The mean over its intervals, weighted with their answers [ns]: that of all together is not known. 0 without any.
+    /// Mean of the intervals' p99, weighted by their successful requests, or 0 without latencies. The
+    /// exact p99 of the pooled requests is not recorded.
     pub p99_ns: f64,
 }
 
-impl Part {
+impl Period {
+    /// Pools the given intervals.
     pub fn new<'b>(bins: impl Iterator<Item = &'b Bin>) -> Self {
         let (mut counts, mut p99_sum, mut weight) = (Counts::default(), 0.0, 0.0);
         for bin in bins {
@@ -65,20 +72,138 @@ impl Part {
         }
     }
 
-    fn hangs(&self) -> bool {
-        let ended: u64 = self.counts.by_outcome.iter().sum();
-        self.counts.arrived > 2 * ended + HANGING_LEAST
+    /// Adds up the counts of several periods, and keeps the highest p99.
+    fn merge(periods: &[Self]) -> Self {
+        let mut merged = Self::default();
+        for period in periods {
+            merged.counts.add(&period.counts);
+            merged.p99_ns = merged.p99_ns.max(period.p99_ns);
+        }
+        merged
+    }
+
+    fn ended(&self) -> u64 {
+        self.counts.by_outcome.iter().sum()
+    }
+
+    fn failures(&self) -> u64 {
+        self.ended() - self.counts.of(Outcome::Ok)
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.counts.arrived > 2 * self.ended() + STALL_MARGIN
     }
 }
 
-/// The value of the best tenth.
-fn usual(values: impl Iterator<Item = f64>) -> f64 {
+/// The time series of all replications, within the measurement window.
+struct Series<'a> {
+    runs: Vec<&'a [Bin]>,
+    /// Number of intervals that every run has.
+    len: usize,
+    /// Number of requests in all runs.
+    requests: u64,
+}
+
+/// A bad stretch, with positions given as indices of intervals.
+struct Stretch {
+    intervals: Range<usize>,
+    /// The intervals in which the trouble may have begun.
+    onset: Range<usize>,
+    summary: Period,
+}
+
+impl Series<'_> {
+    fn pool(&self, intervals: Range<usize>) -> Period {
+        Period::new(self.runs.iter().flat_map(|bins| &bins[intervals.clone()]))
+    }
+
+    /// Divides the series into periods of about `min_requests` requests or more. Returns the number of
+    /// intervals per period and the periods, or `None` if there would be too few.
+    fn divide(&self, min_requests: u64) -> Option<(usize, Vec<Period>)> {
+        let count = (self.requests / min_requests)
+            .min(MAX_PERIODS)
+            .min(self.len as u64);
+        if count < MIN_PERIODS {
+            return None;
+        }
+        let size = self.len.div_ceil(count as usize);
+        let starts = (0..self.len).step_by(size);
+        let periods = starts.map(|start| self.pool(start..(start + size).min(self.len)));
+        Some((size, periods.collect()))
+    }
+
+    /// Converts a range of periods, each `size` intervals long, to a range of intervals.
+    fn intervals(&self, periods: &Range<usize>, size: usize) -> Range<usize> {
+        periods.start * size..(periods.end * size).min(self.len)
+    }
+
+    fn worst_by_errors(&self) -> Option<Stretch> {
+        let (size, periods) = self.divide(MIN_REQUESTS_FOR_ERRORS)?;
+        let error_rates = periods.iter().map(|period| period.counts.failed_share());
+        let threshold = BAD_FACTOR * tenth_percentile(error_rates) + ERROR_RATE_MARGIN;
+        let merge = |stretch: &Range<usize>| Period::merge(&periods[stretch.clone()]);
+        let worst = bad_stretches(&periods, |period| period.counts.failed_share() > threshold)
+            .into_iter()
+            .min_by_key(|stretch| Reverse((merge(stretch).failures(), stretch.len())))?;
+        // Trim the intervals without failures from both ends. Otherwise the error rate would depend on the
+        // size of the periods.
+        let untrimmed = self.intervals(&worst, size);
+        let has_failures = |&index: &usize| self.pool(index..index + 1).failures() > 0;
+        let first = untrimmed.clone().find(has_failures)?;
+        let last = untrimmed.clone().rfind(has_failures)?;
+        let intervals = first..last + 1;
+        Some(Stretch {
+            onset: untrimmed.start..first + 1,
+            summary: Period {
+                counts: self.pool(intervals.clone()).counts,
+                ..merge(&worst)
+            },
+            intervals,
+        })
+    }
+
+    fn worst_by_latency(&self) -> Option<Stretch> {
+        let (size, periods) = self.divide(MIN_REQUESTS_FOR_P99)?;
+        let p99s = periods
+            .iter()
+            .map(|period| period.p99_ns)
+            .filter(|ns| *ns > 0.0);
+        let threshold_ns = BAD_FACTOR * tenth_percentile(p99s);
+        let worst = bad_stretches(&periods, |period| {
+            period.is_stalled() || period.p99_ns > threshold_ns
+        })
+        .into_iter()
+        .min_by_key(|stretch| Reverse(stretch.len()))?;
+        let intervals = self.intervals(&worst, size);
+        Some(Stretch {
+            onset: intervals.start..intervals.start + size,
+            intervals,
+            summary: Period::merge(&periods[worst]),
+        })
+    }
+}
+
+/// Returns the 10th percentile of the values, or 0 if there are none.
+fn tenth_percentile(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 10).copied().unwrap_or_default()
 }
 
-/// Of the replications of one policy. `None` if nothing happens in the scenario at a certain time, or no part stands out.
+/// Groups the bad periods into ranges of indices, bridging gaps of up to [`MAX_GAP`] periods.
+fn bad_stretches(periods: &[Period], is_bad: impl Fn(&Period) -> bool) -> Vec<Range<usize>> {
+    let mut stretches: Vec<Range<usize>> = Vec::new();
+    for index in (0..periods.len()).filter(|&index| is_bad(&periods[index])) {
+        match stretches.last_mut() {
+            Some(last) if index <= last.end + MAX_GAP => last.end = index + 1,
+            _ => stretches.push(index..index + 1),
+        }
+    }
+    stretches
+}
+
+/// Returns the worst stretch in the replications of one policy. Returns `None` if the scenario has
+/// neither faults nor a burst, or if no period stands out.
 pub fn worst(scenario: &Scenario, replications: &[&RunResult]) -> Option<Worst> {
     if scenario.is_calm() && !matches!(scenario.workload.arrivals, Arrivals::Burst { .. }) {
         return None;
@@ -87,88 +212,34 @@ pub fn worst(scenario: &Scenario, replications: &[&RunResult]) -> Option<Worst> 
         .iter()
         .map(|run| window_bins(scenario, run))
         .collect();
-    let length = runs.iter().map(|bins| bins.len()).min()?;
-    let requests: u64 = replications.iter().map(|run| run.measured.arrived).sum();
-    let worst = |requests_min: u64, by_failures: bool| {
-        let count = (requests / requests_min).min(PARTS_MAX).min(length as u64);
-        if count < PARTS_MIN {
-            return None;
-        }
-        let size = length.div_ceil(count as usize);
-        let ends = |first: usize| first..(first + size).min(length);
-        let part = |first| Part::new(runs.iter().flat_map(|bins| &bins[ends(first)]));
-        let parts: Vec<Part> = (0..length).step_by(size).map(part).collect();
-        let failed_most =
-            FACTOR * usual(parts.iter().map(|part| part.counts.failed_share())) + FAILED_MORE;
-        let p99_most = FACTOR * usual(parts.iter().map(|part| part.p99_ns).filter(|ns| *ns > 0.0));
-        let is_bad = |part: &Part| {
-            if by_failures {
-                part.counts.failed_share() > failed_most
-            } else {
-                part.hangs() || part.p99_ns > p99_most
-            }
-        };
-        let mut stretches: Vec<Range<usize>> = Vec::new();
-        for (at, _) in parts.iter().enumerate().filter(|(_, part)| is_bad(part)) {
-            match stretches.last_mut() {
-                Some(last) if at <= last.end + GAP => last.end = at + 1,
-                _ => stretches.push(at..at + 1),
-            }
-        }
-        let all = |stretch: &Range<usize>| {
-            let mut all = Part::default();
-            for part in &parts[stretch.clone()] {
-                all.counts.add(&part.counts);
-                all.p99_ns = all.p99_ns.max(part.p99_ns);
-            }
-            all
-        };
-        // The one that loses most requests, and the longest of those that lose none.
-        let harm = |stretch: &Range<usize>| {
-            let Counts { by_outcome, .. } = all(stretch).counts;
-            (
-                if by_failures {
-                    by_outcome[1..].iter().sum()
-                } else {
-                    0
-                },
-                stretch.len(),
-            )
-        };
-        let worst = stretches
-            .into_iter()
-            .min_by_key(|stretch| Reverse(harm(stretch)))?;
-        let part = worst.start * size;
-        let mut begin = part..part + size;
-        let mut intervals = part..ends((worst.end - 1) * size).end;
-        let mut bad = all(&worst);
-        if by_failures {
-            // How much of them is good depends on the size of the parts.
-            let interval = |at: usize| Part::new(runs.iter().map(|bins| &bins[at]));
-            let fails = |at: &usize| interval(*at).counts.failed_share() > 0.0;
-            let first = intervals.clone().find(fails)?;
-            intervals = first..intervals.rev().find(fails)? + 1;
-            begin.end = first + 1;
-            bad.counts = Part::new(runs.iter().flat_map(|bins| &bins[intervals.clone()])).counts;
-        }
-        Some((begin, intervals, bad))
+    let series = Series {
+        len: runs.iter().map(|bins| bins.len()).min()?,
+        requests: replications.iter().map(|run| run.measured.arrived).sum(),
+        runs,
     };
-    let (begin, intervals, bad) =
-        worst(REQUESTS_MIN, true).or_else(|| worst(REQUESTS_MIN_P99, false))?;
+    let Stretch {
+        intervals,
+        onset,
+        summary,
+    } = series
+        .worst_by_errors()
+        .or_else(|| series.worst_by_latency())?;
+
     let interval_ns = scenario.engine.sample_interval_ns;
     let window = scenario.window();
-    let start_ns = window.start.next_multiple_of(interval_ns);
-    // The last interval may reach beyond the end.
-    let time = |interval: usize| (start_ns + interval as Nanos * interval_ns).min(window.end);
-    // What goes wrong after a fault begins with it.
-    let begin = time(begin.start)..time(begin.end);
-    let faults = scenario.faults.iter().map(|fault| fault.at_ns);
-    let fault_ns = faults.filter(|at_ns| begin.contains(at_ns)).max();
-    let start = fault_ns.unwrap_or_else(|| time(intervals.start));
+    let first_interval_ns = window.start.next_multiple_of(interval_ns);
+    // The last interval may extend beyond the end of the window.
+    let time_ns =
+        |interval: usize| (first_interval_ns + interval as Nanos * interval_ns).min(window.end);
+    // A fault during the onset gives the exact start.
+    let onset_ns = time_ns(onset.start)..time_ns(onset.end);
+    let fault_times = scenario.faults.iter().map(|fault| fault.at_ns);
+    let fault_ns = fault_times.filter(|at_ns| onset_ns.contains(at_ns)).max();
+    let start_ns = fault_ns.unwrap_or_else(|| time_ns(intervals.start));
     Some(Worst {
-        time: start..time(intervals.end),
-        p99_ns: bad.p99_ns,
-        counts: bad.counts,
+        time: start_ns..time_ns(intervals.end),
+        p99_ns: summary.p99_ns,
+        counts: summary.counts,
     })
 }
 
@@ -179,7 +250,7 @@ mod tests {
     use crate::config::ChaosConfig;
     use crate::report::columns::fixture;
 
-    /// Method: 100 parts of 100 ms with 1 000 requests each, of which some are bad.
+    /// Each run has 100 intervals of 100 ms with 1,000 requests each.
     #[test]
     fn the_longest_bad_stretch_is_found() {
         type Case = (fn(u64) -> bool, u64, u64, Option<(u64, u64)>);
@@ -195,13 +266,13 @@ mod tests {
                 Some((50, 65)),
             ),
             (|i| i >= 40, 90, 0, Some((40, 100))),
-            // Most of the run.
+            // The bad stretch covers most of the run.
             (|i| (11..90).contains(&i), 90, 0, Some((11, 90))),
-            // No request is answered, so that there is no latency.
+            // No request succeeds, so there is no latency.
             (|i| (20..80).contains(&i), 0, 1_000, Some((20, 80))),
-            // Little worse than the others.
+            // Only slightly worse than the other periods.
             (|i| i > 60, 19, 9, None),
-            // Too much to be an exception.
+            // So many periods are bad that they become the reference.
             (|i| i > 5, 90, 0, None),
         ];
         for (is_bad, p99_ms, failed, expected) in cases {
@@ -218,14 +289,14 @@ mod tests {
                 chaos: Some(ChaosConfig::default()),
                 ..scenario.clone()
             };
-            let found = worst(&faulty, &[&run, &run]);
-            assert_eq!(found.map(|worst| worst.time), expected.map(at));
+            let actual = worst(&faulty, &[&run, &run]);
+            assert_eq!(actual.map(|worst| worst.time), expected.map(at));
         }
     }
 
-    /// Method: half of the requests fail for 1.5 s, whether parts are short or, with few requests, long.
+    /// Half of the requests fail for 1.5 s. With few requests, the periods are longer.
     #[test]
-    fn the_share_that_fails_does_not_depend_on_the_number_of_requests() {
+    fn the_error_rate_does_not_depend_on_the_size_of_the_periods() {
         let mut scenario = fixture::scenario();
         scenario.engine.sample_interval_ns = 100 * MILLISECOND;
         scenario.chaos = Some(ChaosConfig::default());
@@ -236,14 +307,14 @@ mod tests {
                 let failed = if (52..67).contains(&i) { 500 } else { 0 };
                 bin.counts.by_outcome = [1_000 - failed, 0, 0, 0, failed, 0, 0, 0];
             }
-            let found = worst(&scenario, &[&run]).expect("it is bad");
-            assert_eq!(found.time, 5_200 * MILLISECOND..6_700 * MILLISECOND);
-            assert!((found.counts.failed_share() - 0.5).abs() < 1e-9);
+            let actual = worst(&scenario, &[&run]).expect("it is bad");
+            assert_eq!(actual.time, 5_200 * MILLISECOND..6_700 * MILLISECOND);
+            assert!((actual.counts.failed_share() - 0.5).abs() < 1e-9);
         }
     }
 
-    /// Method: no response comes for a second. Then those that waited get theirs, until the run ends in the middle of an
-    /// interval.
+    /// No response arrives for a second. Then the waiting requests complete, until the run ends in
+    /// the middle of an interval.
     #[test]
     fn a_time_without_responses_is_bad() {
         let mut scenario = fixture::scenario();
@@ -261,7 +332,7 @@ mod tests {
             (bin.counts.arrived, bin.latency_p99_ns) = (1_000, ms * MILLISECOND);
             bin.counts.by_outcome = [ended, 0, 0, 0, 0, 0, 0, 0];
         }
-        let found = worst(&scenario, &[&run]).map(|worst| worst.time);
-        assert_eq!(found, Some(8 * SECOND..9_950 * MILLISECOND));
+        let actual = worst(&scenario, &[&run]).map(|worst| worst.time);
+        assert_eq!(actual, Some(8 * SECOND..9_950 * MILLISECOND));
     }
 }

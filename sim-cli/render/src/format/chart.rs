@@ -1,4 +1,5 @@
-//! Latency distributions in block characters: a line per policy, all on one logarithmic axis and one scale of heights.
+//! Draws latency distributions with block characters. Each policy gets one line, and all lines
+//! share one logarithmic axis and one vertical scale.
 
 use std::fmt::Write;
 
@@ -6,23 +7,25 @@ use hdrhistogram::Histogram;
 
 use super::number;
 
-/// Width of the picture [characters].
+/// Width of the chart, in characters.
 const WIDTH: usize = 60;
-/// Heights from the smallest share above 0 to the largest one.
+/// The bars, from empty to full height.
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+/// Marks the p50 and the p99.
 const MARK: char = '│';
-/// The axis begins where this share of a policy's requests has ended: a few fast ones would take half of it.
-const FASTEST: f64 = 0.01;
-/// Most marks with a label; with more, only powers of ten have one.
-const LABELS_MAX: usize = 7;
+/// The axis starts at this quantile, because a few very fast requests could take up half of it.
+const START_QUANTILE: f64 = 0.01;
+/// Maximum number of labeled marks. If there are more marks, only powers of ten get a label.
+const MAX_LABELS: usize = 7;
 
+/// A logarithmic axis.
 pub struct Axis {
-    /// Round numbers from one end to the other, at least two: 1, 2 or 5 times a power of ten.
+    /// At least two ascending values, each 1, 2 or 5 times a power of ten.
     marks: Vec<f64>,
 }
 
 impl Axis {
-    /// From positive numbers to larger ones.
+    /// Creates the shortest axis that covers `low..=high`. Both must be positive.
     fn new(low: f64, high: f64) -> Self {
         let [first, last] = [low.log10().floor(), high.log10().floor() + 1.0].map(|p| p as i32);
         let powers = (first..=last).map(|power| 10_f64.powi(power));
@@ -42,15 +45,16 @@ impl Axis {
         }
     }
 
-    /// Where a number lies: 0 at the first mark, 1 at the last. What lies beyond an end is put there.
+    /// Returns the position of a number, from 0 at the first mark to 1 at the last. Numbers outside
+    /// the axis are clamped.
     pub fn place(&self, number: f64) -> f64 {
         let [low, high] = [self.marks[0], self.marks[self.marks.len() - 1]].map(f64::log10);
         ((number.max(f64::MIN_POSITIVE).log10() - low) / (high - low)).clamp(0.0, 1.0)
     }
 
-    /// The marks that have room for a label.
+    /// Returns the marks that have room for a label.
     pub fn labelled(&self) -> impl Iterator<Item = f64> {
-        let is_crowded = self.marks.len() > LABELS_MAX;
+        let is_crowded = self.marks.len() > MAX_LABELS;
         let is_power = |mark: &f64| (mark.log10() - mark.log10().round()).abs() < 1e-9;
         self.marks
             .iter()
@@ -59,20 +63,20 @@ impl Axis {
     }
 }
 
-/// An axis for latencies [ns]; `None` if nothing was recorded.
+/// Returns an axis that covers all latency histograms, in nanoseconds, or `None` if they are empty.
 pub fn axis<'h>(histograms: impl Iterator<Item = &'h Histogram<u64>>) -> Option<Axis> {
     let ends = histograms
         .filter(|histogram| !histogram.is_empty())
         .map(|histogram| {
-            // A histogram gives the largest value of a bucket, which may lie above a round end of the axis.
+            // `max` is the upper end of a bucket, which may lie just above a round end of the axis.
             let longest = histogram.lowest_equivalent(histogram.max());
-            [histogram.value_at_quantile(FASTEST), longest].map(|end| end.max(1))
+            [histogram.value_at_quantile(START_QUANTILE), longest].map(|end| end.max(1))
         });
     let [low, high] = ends.reduce(|[low, high], [l, h]| [low.min(l), high.max(h)])?;
     Some(Axis::new(low as f64, high as f64))
 }
 
-/// The share of the latencies in each of `parts` equal parts of the axis.
+/// Divides the axis into `parts` equal parts, and returns the share of the latencies in each.
 pub fn shares(histogram: &Histogram<u64>, axis: &Axis, parts: usize) -> Vec<f64> {
     let mut shares = vec![0.0; parts];
     for step in histogram.iter_recorded() {
@@ -83,8 +87,10 @@ pub fn shares(histogram: &Histogram<u64>, axis: &Axis, parts: usize) -> Vec<f64>
     shares
 }
 
-/// The share that is drawn as high as there is room. It is the largest one, but not if a single policy is far above the
-/// others, as when it leaves most requests to the timeout: the others would have no shape.
+/// Returns the share that is drawn at full height.
+///
+/// This is the highest peak, but at most twice the median of the policies' peaks. Otherwise one
+/// policy whose requests nearly all time out would flatten the others.
 pub fn highest<'s>(all: impl IntoIterator<Item = &'s Vec<f64>>) -> f64 {
     let highest = all
         .into_iter()
@@ -94,7 +100,7 @@ pub fn highest<'s>(all: impl IntoIterator<Item = &'s Vec<f64>>) -> f64 {
     highest[highest.len() - 1].min(2.0 * highest[(highest.len() - 1) / 2])
 }
 
-/// The picture, empty if nothing was recorded.
+/// Draws the labeled distributions. Returns an empty string if they are all empty.
 pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
     let Some(axis) = axis(distributions.iter().map(|(_, histogram)| histogram)) else {
         return String::new();
@@ -112,8 +118,8 @@ pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
         let block = |share: f64| BLOCKS[(8.0 * (share / highest).min(1.0)).ceil() as usize];
         let mut blocks: Vec<char> = shares.into_iter().map(block).collect();
         for quantile in [0.5, 0.99].into_iter().filter(|_| !histogram.is_empty()) {
-            let place = axis.place(histogram.value_at_quantile(quantile) as f64);
-            blocks[((place * WIDTH as f64) as usize).min(WIDTH - 1)] = MARK;
+            let position = axis.place(histogram.value_at_quantile(quantile) as f64);
+            blocks[((position * WIDTH as f64) as usize).min(WIDTH - 1)] = MARK;
         }
         let blocks: String = blocks.into_iter().collect();
         let _ = writeln!(text, "{label:label_width$}  {}", blocks.trim_end());
@@ -142,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn an_axis_holds_all_numbers_between_round_ones() {
+    fn an_axis_starts_and_ends_at_round_numbers() {
         for (low, high, marks) in [
             (3.0, 40.0, &[2.0, 5.0, 10.0, 20.0, 50.0][..]),
             (10.0, 10.0, &[10.0, 20.0]),

@@ -1,12 +1,14 @@
-//! Numbers and durations as people read them.
+//! Formats numbers and durations.
 
 use lbsim_analysis::assertions::is_rounding_error;
 use sim_core::base::statistics::Interval;
 pub use sim_core::base::text::{counted, rounded};
 pub use sim_core::base::time::show as duration;
 
-/// A mean and, if it is known, `±` the half-width of its confidence interval with two digits. A lower bound of a time
-/// [ms] has its unit: `> 5.0 s`.
+/// Formats a mean. If the half-width of its confidence interval is known, it follows with two
+/// significant digits: `12.346 ± 0.023`.
+///
+/// A lower bound must be a time in milliseconds, and is formatted with its unit: `> 5.0 s`.
 pub fn estimate(interval: &Interval, unit: &str) -> String {
     let EstimateParts { mean, half_width } = estimate_parts(interval, unit);
     match half_width {
@@ -46,12 +48,13 @@ pub fn estimate_parts(interval: &Interval, unit: &str) -> EstimateParts {
     EstimateParts { mean, half_width }
 }
 
-/// The same, or `-` if it is unknown.
+/// Formats an interval with [`estimate`], or returns `-` if it is unknown.
 pub fn if_known(interval: Option<Interval>, unit: &str) -> String {
     interval.map_or("-".to_owned(), |interval| estimate(&interval, unit))
 }
 
-/// Four significant digits. Integers are complete, and a share below 1 is never rounded to 1.
+/// Formats a value with four significant digits. The integer part is never shortened, and a share
+/// below 1 is never rounded up to 1.
 pub fn plain(value: f64, unit: &str) -> String {
     let decimals = match unit {
         _ if value.fract() == 0.0 => 0,
@@ -61,7 +64,8 @@ pub fn plain(value: f64, unit: &str) -> String {
     format!("{value:.decimals$}")
 }
 
-/// A share in percent, with as many decimals as show two digits of `difference`, another share.
+/// Formats a share as a percentage, with enough decimals to show two significant digits of
+/// `difference`, which is also a share.
 pub fn percent(share: f64, difference: f64) -> String {
     let percent = 100.0 * share;
     let is_whole = percent.fract() == 0.0 || is_rounding_error(difference, 1.0);
@@ -73,7 +77,7 @@ pub fn percent(share: f64, difference: f64) -> String {
     format!("{percent:.decimals$} %")
 }
 
-/// A count or a mean of counts: `16 964`, `0.3`.
+/// Formats a count or a mean of counts: `16 964`, `0.3`.
 pub fn count(mean: f64) -> String {
     if mean < 10.0 && mean.fract() != 0.0 {
         return format!("{mean:.1}");
@@ -87,7 +91,7 @@ pub fn count(mean: f64) -> String {
     groups.collect::<Vec<_>>().join(" ")
 }
 
-/// Digits after the point that show `significant` digits of `value`, at most 9.
+/// Returns the number of decimals that show `significant` digits of `value`, but at most 9.
 fn decimals(value: f64, significant: i32) -> usize {
     if value == 0.0 || !value.is_finite() {
         return 0;
@@ -95,7 +99,7 @@ fn decimals(value: f64, significant: i32) -> usize {
     (significant - 1 - value.abs().log10().floor() as i32).clamp(0, 9) as usize
 }
 
-/// A rough real time: `3 min`; `?` if it is unknown.
+/// Formats a rough wall-clock time such as `3 min`, or `?` for NaN.
 pub fn span(seconds: f64) -> String {
     match seconds {
         s if s.is_nan() => "?".to_owned(),
@@ -123,7 +127,7 @@ mod tests {
             )
         };
         let interval = |mean, half_width| with(mean, half_width, false);
-        for (found, expected) in [
+        for (actual, expected) in [
             (span(f64::NAN), "?"),
             (span(0.2), "1 s"),
             (span(864_000.0), "10 days"),
@@ -150,7 +154,7 @@ mod tests {
             (count(813.7), "814"),
             (count(1_016_964.0), "1 016 964"),
         ] {
-            assert_eq!(found, expected);
+            assert_eq!(actual, expected);
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::model::result::{
     SpreadResult,
 };
 
-/// 2 servers of 2 slots and 1 of 4; 10 s without a warm-up.
+/// Returns a 10 s scenario without warm-up. Two servers have 2 slots each, and one has 4.
 pub fn scenario() -> Scenario {
     let mut scenario = crate::tests::fleet(
         "duration = '10s'
@@ -31,7 +31,7 @@ pub fn scenario() -> Scenario {
     scenario
 }
 
-/// 1 000 requests, 990 of them answered after 1 ms to 990 ms.
+/// Returns a run with 1,000 requests, of which 990 succeed after 1 ms to 990 ms.
 pub fn result() -> RunResult {
     let mut latency = LatencyTable::default();
     (1..=990).for_each(|ms| _ = latency.record(ms * MILLISECOND));
@@ -66,7 +66,7 @@ pub fn result() -> RunResult {
         wait_sum_ns: 500 * u128::from(MILLISECOND),
         service_sum_ns: 10_000 * u128::from(MILLISECOND),
         served: 1000,
-        // Utilisations 0.5, 0.25 and 0.25.
+        // The utilizations are 0.5, 0.25 and 0.25.
         servers: vec![server(10, 2, 100), server(5, 2, 100), server(10, 4, 200)],
         picks: 400,
         nodes: vec![node, NodeResult::default()],

@@ -1,17 +1,17 @@
-//! All metrics: name, unit, meaning and how to compute them.
+//! Declares every metric with its name, unit, description and formula.
 //!
-//! CSV files, the summary on the terminal, JSON, the names allowed under `[expect]` and
-//! `data/README.md` all come from here. An unknown value (a mean of nothing, say) is `None` and becomes
-//! an empty cell, not 0.
+//! The CSV files, the terminal output, the JSON, the names allowed in `[expect]` and
+//! `data/README.md` are all generated from these declarations. An unknown value, such as the mean
+//! of no samples, is `None` and becomes an empty cell rather than 0.
 
 #[cfg(test)]
 pub(crate) mod fixture;
-mod parts; // servers, nodes, intervals
+mod parts;
 mod runs;
-pub mod tables; // columns that describe rows
+pub mod tables;
 #[cfg(test)]
 mod tests;
-mod zones; // what each zone did
+mod zones;
 
 use std::fmt;
 use std::iter::Sum;
@@ -26,14 +26,17 @@ pub use parts::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLU
 pub use runs::{METRICS, MetricId};
 pub use zones::{ZoneFigures, zones};
 
-/// Size of a heartbeat [bytes]: server id 4, incarnation 4, sequence 8, time sent 8, active 4,
-/// waiting 4, capacity 4, mean latency 8, and 28 of IPv4 and UDP headers.
+/// Size of a heartbeat on the wire, in bytes: server ID 4, incarnation 4, sequence number 8, send
+/// time 8, active requests 4, waiting requests 4, capacity 4, mean latency 8, and 28 for the IPv4
+/// and UDP headers.
 pub const HEARTBEAT_BYTES: u64 = 72;
 
-/// A column that identifies the row or describes it.
+/// A CSV column that identifies or describes a row, rather than holding a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
+    /// The column's header.
     pub name: &'static str,
+    /// The description that users see.
     pub meaning: &'static str,
 }
 
@@ -221,7 +224,7 @@ macro_rules! metrics {
             unit: $unit,
             meaning: concat!($($meaning),+).trim_ascii_start(),
             better: metrics!(@better $($better)?),
-            get: |$scenario, $result| Figure::value($get),
+            get: |$scenario, $result| MetricValue::value($get),
         }),+];
     };
     (@better) => { None };
@@ -253,26 +256,27 @@ macro_rules! columns {
     (@get ($($argument:ident),+) { $($before:tt)* } $get:expr) => {
         |$($argument),+| {
             $($before)*
-            Figure::value($get)
+            MetricValue::value($get)
         }
     };
 }
 use columns;
 
-/// A number that may be unknown.
-trait Figure {
+/// Converts any number, or an optional number, to an optional `f64`. It saves casts in the
+/// formulas.
+trait MetricValue {
     fn value(self) -> Option<f64>;
 }
 
-impl<Number: Figure> Figure for Option<Number> {
+impl<Number: MetricValue> MetricValue for Option<Number> {
     fn value(self) -> Option<f64> {
-        self.and_then(Figure::value)
+        self.and_then(MetricValue::value)
     }
 }
 
 macro_rules! numbers {
     ($($number:ty),+) => {
-        $(impl Figure for $number {
+        $(impl MetricValue for $number {
             #[allow(clippy::cast_lossless, reason = "not all of them can be exact")]
             fn value(self) -> Option<f64> {
                 Some(self as f64)
@@ -282,13 +286,13 @@ macro_rules! numbers {
 }
 numbers!(u32, u64, u128, usize, f64);
 
-/// The sum over all servers.
+/// Sums a value over all servers.
 fn servers<Number: Sum>(result: &RunResult, get: impl Fn(&ServerResult) -> Number) -> Number {
     result.servers.iter().map(get).sum()
 }
 
-/// Unknown when there is nothing to divide by.
-fn ratio(numerator: impl Figure, denominator: impl Figure) -> Option<f64> {
+/// Divides two numbers. Returns `None` if either is unknown or the denominator is not positive.
+fn ratio(numerator: impl MetricValue, denominator: impl MetricValue) -> Option<f64> {
     let denominator = denominator.value().filter(|&number| number > 0.0)?;
     Some(numerator.value()? / denominator)
 }
@@ -297,17 +301,17 @@ fn milliseconds(ns: Nanos) -> f64 {
     ns as f64 / MILLISECOND as f64
 }
 
-fn mean_ms(sum_ns: u128, count: impl Figure) -> Option<f64> {
+fn mean_ms(sum_ns: u128, count: impl MetricValue) -> Option<f64> {
     ratio(sum_ns as f64 / MILLISECOND as f64, count)
 }
 
-/// Length of the measurement window [ns].
+/// Returns the length of the measurement window.
 fn window_ns(scenario: &Scenario) -> Nanos {
     let window = scenario.window();
     window.end - window.start
 }
 
-/// The intervals of the time series inside the measurement window.
+/// Returns the intervals of the time series that lie inside the measurement window.
 pub(super) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a [Bin] {
     let first = scenario
         .window()
@@ -316,29 +320,29 @@ pub(super) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a
     result.series.get(first as usize..).unwrap_or_default()
 }
 
-/// Number and definition of the group that server `index` belongs to.
+/// Returns the number and the definition of the group that server `index` belongs to.
 fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
     let (_, group) = scenario
         .groups_by_id()
         .find(|(ids, _)| ids.contains(&(index as u32)))?;
-    // Servers that an autoscaler adds have the number of their group.
+    // Servers that an autoscaler adds get the number of the group that it scales.
     let number = scenario
         .all_groups()
         .position(|other| std::ptr::eq(other, group))?;
     Some((number, group))
 }
 
-/// Unknown where the server offered no slot in the window.
-fn utilisation(server: &ServerResult) -> Option<f64> {
+/// Returns a server's utilization, or `None` if it was never available in the window.
+fn utilization(server: &ServerResult) -> Option<f64> {
     ratio(server.busy_ns, server.slot_ns)
 }
 
-/// Columns that come first in `servers.csv`, `nodes.csv`, `timeseries.csv` and `server_series.csv`.
+/// The first columns of `servers.csv`, `nodes.csv`, `timeseries.csv` and `server_series.csv`.
 pub const PART_KEYS: [Key; 2] = [POLICY_KEY, REPLICATION_KEY];
 
 const POLICY_KEY: Key = key(
     "policy",
-    "Name of the policy; a second one of the same kind has `-2` behind its name.",
+    "Name of the policy; a repeated name gets the suffix `-2`.",
 );
 const REPLICATION_KEY: Key = key(
     "replication",
@@ -351,7 +355,7 @@ pub fn metric(name: &str) -> Option<&'static Metric> {
     MetricRef::parse(name).map(MetricRef::metric)
 }
 
-/// The names of a scenario's policies, made distinct: a second one of a kind is `<name>-2`.
+/// Returns a distinct label for each policy of a scenario. A repeated name becomes `<name>-2`.
 pub fn policy_labels(scenario: &Scenario) -> Vec<String> {
     distinct(scenario.policies.iter().map(PolicyConfig::name))
 }

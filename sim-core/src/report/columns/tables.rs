@@ -1,9 +1,9 @@
-//! The columns of `runs.csv`, `points.csv` and `paired.csv` that are no metrics.
+//! The columns of `runs.csv`, `points.csv` and `paired.csv` that are not metrics.
 
 use super::{Key, POLICY_KEY, REPLICATION_KEY, key};
 
-/// Column that comes first. Then follows one column an axis, under its dotted key, with the unit of rates, unless the key
-/// has a column anyway (`policy`, `seed`).
+/// The first column. It is followed by one column per axis, named after the axis's dotted key and,
+/// for rates, the unit. Axes that already have a column (`policy`, `seed`) get no second one.
 pub const POINT_KEY: Key = key(
     "point",
     "Number of the point, from 0: a combination of the axes and one policy.",
@@ -16,7 +16,7 @@ const PARAMS_KEY: Key = key(
 );
 const SEED_KEY: Key = key("seed", "Seed of all randomness.");
 
-/// Columns of `runs.csv` behind the axes.
+/// The columns of `runs.csv` that follow the axes.
 pub const RUN_KEYS: [Key; 10] = [
     NAME_KEY,
     POLICY_KEY,
@@ -40,7 +40,7 @@ pub const RUN_KEYS: [Key; 10] = [
     ),
 ];
 
-/// Columns of `points.csv` behind the axes.
+/// The columns of `points.csv` that follow the axes.
 pub const POINT_KEYS: [Key; 7] = [
     NAME_KEY,
     POLICY_KEY,
@@ -52,7 +52,7 @@ pub const POINT_KEYS: [Key; 7] = [
     ),
     key(
         "replications_failed",
-        "Of those, failed; the figures are those of the others.",
+        "Replications that failed; the metrics come from the others.",
     ),
     key(
         "verdict",
@@ -60,23 +60,23 @@ pub const POINT_KEYS: [Key; 7] = [
     ),
 ];
 
-/// What `points.csv` holds of each metric: the suffix of its name.
+/// The columns that `points.csv` has for each metric, as suffixes of its name.
 pub const POINT_PARTS: [Key; 3] = [
     key("", "Mean over the replications."),
     key(
         "_ci_low",
         "Lower end of its 95 % confidence interval (Student's t).",
     ),
-    key("_ci_high", "Upper end of the same."),
+    key("_ci_high", "Upper end of its 95 % confidence interval."),
 ];
 
-/// Column of `paired.csv` behind `point`.
+/// The column of `paired.csv` that follows `point`.
 pub const BASELINE_KEY: Key = key(
     "baseline_point",
     "The point it is compared with: equal in all that `baseline` does not name.",
 );
 
-/// Columns of `paired.csv` behind the axes.
+/// The columns of `paired.csv` that follow the axes.
 pub const PAIRED_KEYS: [Key; 2] = [
     POLICY_KEY,
     key(
@@ -85,14 +85,17 @@ pub const PAIRED_KEYS: [Key; 2] = [
     ),
 ];
 
-/// What `paired.csv` holds of each metric: the suffix of its name.
+/// The columns that `paired.csv` has for each metric, as suffixes of its name.
 pub const PAIRED_PARTS: [Key; 4] = [
     key(
         "_diff",
         "Mean difference to the baseline, replication by replication.",
     ),
     key("_diff_ci_low", "Lower end of its 95 % confidence interval."),
-    key("_diff_ci_high", "Upper end of the same."),
+    key(
+        "_diff_ci_high",
+        "Upper end of its 95 % confidence interval.",
+    ),
     key(
         "_variance_reduction",
         "Variance of the difference had the two sides been independent, over that of the \

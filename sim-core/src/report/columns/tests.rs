@@ -1,4 +1,4 @@
-//! The columns against numbers worked out by hand.
+//! Checks the columns against values calculated by hand.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +9,20 @@ use crate::model::result::{Counts, MemberCounts};
 use crate::report::columns::*;
 use crate::tests::behavior::value;
 
-/// A value that must not be known.
+/// The expected value of a metric that must be unknown.
 const UNKNOWN: f64 = f64::NAN;
 
-/// Compares values of the fixture after a change; their names are as in `tests/behavior.toml`.
+/// Applies `change` to the fixture and compares its values, which are named as in
+/// `tests/behavior.toml`.
 fn check(change: impl Fn(&mut Scenario, &mut RunResult), expected: &[(&str, f64)]) {
     let (mut scenario, mut result) = (fixture::scenario(), fixture::result());
     change(&mut scenario, &mut result);
     for &(name, expected) in expected {
-        let found = value(&scenario, &result, name);
-        let is_equal = found.map_or(expected.is_nan(), |found| {
-            (found - expected).abs() <= 1e-9 * expected.abs()
+        let actual = value(&scenario, &result, name);
+        let is_equal = actual.map_or(expected.is_nan(), |actual| {
+            (actual - expected).abs() <= 1e-9 * expected.abs()
         });
-        assert!(is_equal, "{name} is {found:?}, not {expected}");
+        assert!(is_equal, "{name} is {actual:?}, not {expected}");
     }
 }
 
@@ -35,14 +36,15 @@ fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
         ("view_age_ms_p50", UNKNOWN),
         ("wait_ms_mean", 0.5),
         ("service_ms_mean", 10.0),
-        // 1 seen in every sample; 10.5 s of stays in 10 s.
+        // Every sample sees 1 request, and the stays add up to 10.5 s in 10 s.
         ("little_ratio", 1.0 / 1.05),
-        // 100 a second of 10 ms each on 8 slots.
+        // 100 req/s of 10 ms each on 8 slots.
         ("offered_load", 0.125),
         // 25 s of 80 s of slot-time.
         ("utilisation", 0.3125),
         ("imbalance_max_over_mean", 1.5),
-        // Differences of ordered pairs: 4 of 0.25 and 5 of 0; mean 1/9, halved over 1/3.
+        // Of the 9 ordered pairs, 4 differ by 0.25. Half the mean difference (1/9), divided by the
+        // mean (1/3), is 1/6.
         ("imbalance_gini", 1.0 / 6.0),
         ("load_max_over_mean", 1.5),
         ("queue_beside_idle_share", 0.3),
@@ -69,16 +71,16 @@ fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
     check(|_, _| {}, &expected);
 }
 
-/// On 8 slots, 100 requests of 10 ms in 100 ms are more than can be done, and 60 are not.
+/// Eight slots can serve 80 requests of 10 ms in 100 ms, so 100 are too many and 60 are not.
 #[test]
-fn a_fleet_is_short_of_servers_while_more_arrives_than_it_can_do() {
+fn shortage_is_the_time_in_which_arrivals_exceed_capacity() {
     let scale = |scenario: &mut Scenario, result: &mut RunResult| {
         scenario.engine.sample_interval_ns = SECOND / 10;
         for (number, bin) in result.series.iter_mut().enumerate() {
             (bin.servers, bin.slots, bin.active) = (3, 8, 8);
             bin.counts.arrived = if number < 15 { 100 } else { 60 };
         }
-        // By chance: a slot is free.
+        // An excess while a slot is free counts as noise.
         (result.series[90].counts.arrived, result.series[90].active) = (100, 7);
         result.series[99].servers = 13;
     };
@@ -92,10 +94,10 @@ fn a_fleet_is_short_of_servers_while_more_arrives_than_it_can_do() {
 
 #[test]
 fn metrics_of_members_are_known_only_with_membership() {
-    let of_members = METRICS.iter().map(|metric| metric.name).filter(|name| {
+    let membership_metrics = METRICS.iter().map(|metric| metric.name).filter(|name| {
         name.contains("member") || name.contains("suspicion") || *name == "false_deaths_total"
     });
-    let unknown: Vec<(&str, f64)> = of_members.map(|name| (name, UNKNOWN)).collect();
+    let unknown: Vec<(&str, f64)> = membership_metrics.map(|name| (name, UNKNOWN)).collect();
     check(|_, _| {}, &unknown);
 
     let members = |scenario: &mut Scenario, result: &mut RunResult| {
@@ -115,7 +117,7 @@ fn metrics_of_members_are_known_only_with_membership() {
         ("false_deaths_total", 1.0),
         ("member_messages_per_s", 3.0),
         ("member_bytes_per_s", 200.0),
-        // No change has reached all nodes: the times are not 0 but unknown.
+        // No change has reached all nodes, so the times are unknown rather than 0.
         ("members_formed_ms", UNKNOWN),
         ("members_known_ms_mean", UNKNOWN),
         ("members_known_ms_max", UNKNOWN),
@@ -165,7 +167,7 @@ fn members_known_are_a_mean_over_the_nodes_that_are_up() {
 }
 
 #[test]
-fn percentiles_are_within_the_table_s_precision() {
+fn percentiles_are_within_the_histogram_precision() {
     for (name, expected) in [
         ("latency_ms_p50", 495.0),
         ("latency_ms_p90", 891.0),
@@ -173,10 +175,10 @@ fn percentiles_are_within_the_table_s_precision() {
         ("latency_ms_p999", 990.0),
         ("latency_ms_p9999", 990.0),
     ] {
-        let found = value(&fixture::scenario(), &fixture::result(), name).expect(name);
+        let actual = value(&fixture::scenario(), &fixture::result(), name).expect(name);
         assert!(
-            (found / expected - 1.0).abs() < 0.002,
-            "{name} is {found}, not {expected}"
+            (actual / expected - 1.0).abs() < 0.002,
+            "{name} is {actual}, not {expected}"
         );
     }
 }
@@ -204,7 +206,7 @@ fn what_was_not_measured_is_unknown_and_not_zero() {
 }
 
 #[test]
-fn no_value_of_a_part_exists_beyond_the_last_part() {
+fn columns_have_no_value_beyond_the_last_row() {
     let (scenario, result) = (fixture::scenario(), fixture::result());
     for (columns, length) in [
         (SERVER_COLUMNS, 3),
@@ -258,7 +260,7 @@ fn names_are_distinct_and_carry_their_unit() {
 }
 
 #[test]
-fn a_second_policy_of_a_kind_gets_a_name_of_its_own() {
+fn repeated_policies_get_distinct_labels() {
     assert_eq!(
         policy_labels(&fixture::scenario()),
         ["random", "round_robin", "random-2"]
@@ -266,7 +268,7 @@ fn a_second_policy_of_a_kind_gets_a_name_of_its_own() {
 }
 
 #[test]
-fn the_stated_cost_of_a_heartbeat_is_the_one_that_counts() {
+fn the_description_states_the_heartbeat_size_in_use() {
     let meaning = metric("control_bytes_per_s").expect("a metric").meaning;
     assert!(meaning.contains(&format!("{HEARTBEAT_BYTES} bytes")));
 }

@@ -1,37 +1,38 @@
-//! The figures of each zone.
+//! Metrics per zone.
 
 use super::{mean_ms, ratio};
 use crate::config::Scenario;
 use crate::model::result::RunResult;
 
+/// The metrics of one zone in one run.
 #[derive(Clone, Debug, Default)]
 pub struct ZoneFigures {
-    /// Of its servers.
+    /// Utilization of the zone's servers.
     pub utilisation: Option<f64>,
-    /// Of the requests that entered there.
+    /// Mean latency of the requests that entered through the zone's load balancers.
     pub latency_ms_mean: Option<f64>,
 }
 
-/// In the order of [`Scenario::zone_names`].
+/// Computes the metrics of each zone, in the order of [`Scenario::zone_names`].
 pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneFigures> {
     let names = scenario.zone_names();
     if names.is_empty() {
         return Vec::new();
     }
-    let (of_servers, of_nodes) = (scenario.server_zones(), scenario.node_zones());
-    let figures = |name: &str| {
+    let (server_zones, node_zones) = (scenario.server_zones(), scenario.node_zones());
+    let metrics = |name: &str| {
         let servers = || {
             result
                 .servers
                 .iter()
-                .zip(&of_servers)
+                .zip(&server_zones)
                 .filter(|(_, zone)| **zone == name)
         };
         let nodes = || {
             result
                 .nodes
                 .iter()
-                .zip(&of_nodes)
+                .zip(&node_zones)
                 .filter(|(_, zone)| **zone == name)
         };
         let busy_ns: u128 = servers().map(|(server, _)| server.busy_ns).sum();
@@ -43,5 +44,5 @@ pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneFigures> {
             latency_ms_mean: mean_ms(latency_sum_ns, requests),
         }
     };
-    names.into_iter().map(figures).collect()
+    names.into_iter().map(metrics).collect()
 }
