@@ -1,4 +1,6 @@
-//! What a scenario simulates, in words.
+//! Describes what a scenario simulates, as `lbsim check` and `lbsim run` print it.
+
+use std::fmt::Write;
 
 use sim_core::base::time::{Nanos, seconds};
 use sim_core::config::{
@@ -11,38 +13,122 @@ use sim_core::report::memory;
 use super::tiers;
 use crate::format::number::{counted, duration, rounded};
 
-/// A peak that exceeds the mean by so much of the capacity is worth a word.
-const PEAK_LEAST: f64 = 0.01;
-/// Most lines about server groups, and about faults.
-const LINES_MAX: usize = 12;
+/// A peak is mentioned if it exceeds the mean load by more than this share of the capacity.
+const MIN_NOTABLE_PEAK: f64 = 0.01;
+/// Maximum number of lines under one label.
+const MAX_BLOCK_LINES: usize = 12;
 
-/// What a scenario simulates: how much of the capacity its load takes, what its faults hit, and the limits that decide
-/// results, set or by default.
+/// Describes a scenario in labeled lines. They include the load relative to the capacity, the
+/// targets of the faults, and the limits that affect results even if they are defaults.
 pub fn summary(scenario: &Scenario) -> String {
     let Scenario {
         name,
         seed,
-        replications,
-        replications_max,
         engine,
-        heartbeat,
+        policies,
         ..
     } = scenario;
-    let targets = scenario
-        .target
-        .iter()
-        .map(|t| format!("{} ± {}", t.metric, t.half_width));
-    let targets = targets.collect::<Vec<_>>().join(", ");
-    let repeated = match scenario.target[..] {
-        [] => counted((*replications).into(), "replication"),
-        _ => format!("{replications} to {replications_max} replications, until {targets}"),
+    // Real proxies bring their own retry and health settings, and ignore the scenario's.
+    let uses_general_settings = has_plain_policy(scenario);
+    let warmup = if scenario.warmup_auto {
+        "found by a pilot run".to_owned()
+    } else {
+        duration(scenario.warmup_ns)
     };
-    let found = scenario
-        .warmup_auto
-        .then(|| "found by a pilot run".to_owned());
-    let warmup = found.unwrap_or_else(|| duration(scenario.warmup_ns));
+    let round_trip = duration(scenario.network.round_trip_ns().round() as Nanos);
+    let groups = scenario.servers.iter().enumerate();
+    let policy_names: Vec<&str> = policies.iter().map(PolicyConfig::name).collect();
+    let bounds = scenario.expect.len() as u64;
+
+    let mut text = line(
+        "scenario",
+        &format!("{name}, seed {seed}, {}", describe_replications(scenario)),
+    );
+    text += &line(
+        "duration",
+        &format!("{}, warm-up {warmup}", duration(scenario.duration_ns)),
+    );
+    let [tick, quantum] = [engine.tick_ns, engine.quantum_ns].map(duration);
+    text += &line(
+        "engine",
+        &format!("time step {tick}, control interval {quantum}"),
+    );
+    text += &line("fleet", &describe_fleet(scenario));
+    text += &line(
+        "network",
+        &format!("{round_trip} from a load balancer to a server and back (network.node_server)"),
+    );
+    text += &block(
+        "servers",
+        groups.flat_map(|(index, group)| describe_group(scenario, index, group)),
+    );
+    text += &block("zones", describe_zones(scenario));
+    text += &block("behind", tiers::describe_loads(scenario));
+    text += &line("load", &describe_load(scenario));
+    text += &block(
+        "requests",
+        scenario.requests.iter().map(describe_request_kind),
+    );
+    if uses_general_settings {
+        text += &describe_attempts(scenario);
+    }
+    text += &line("heartbeat", &describe_heartbeats(scenario));
+    text += &line("policies", &policy_names.join(", "));
+    text.extend((0..policies.len()).filter_map(|policy| describe_proxy(scenario, policy)));
+    text += &line("memory", &describe_memory_use(scenario));
+    text += &block("faults", tiers::describe_faults(scenario));
+    text += &block("", describe_ineffective_faults(scenario));
+    text += &block("sessions", describe_sessions(scenario));
+    if uses_general_settings {
+        text += &block("detection", describe_failure_handling(scenario));
+    }
+    text + &block("expected", (bounds > 0).then(|| counted(bounds, "bound")))
+}
+
+/// Returns whether any policy is a plain algorithm rather than a real proxy.
+fn has_plain_policy(scenario: &Scenario) -> bool {
+    scenario
+        .policies
+        .iter()
+        .any(|policy| policy.system().is_none())
+}
+
+fn describe_replications(scenario: &Scenario) -> String {
+    let Scenario {
+        replications,
+        replications_max,
+        target: targets,
+        ..
+    } = scenario;
+    if targets.is_empty() {
+        return counted((*replications).into(), "replication");
+    }
+    let targets: Vec<String> = (targets.iter())
+        .map(|target| format!("{} ± {}", target.metric, target.half_width))
+        .collect();
+    format!(
+        "{replications} to {replications_max} replications, until {}",
+        targets.join(", ")
+    )
+}
+
+fn describe_fleet(scenario: &Scenario) -> String {
+    format!(
+        "{}, {}, {} slots, capacity {:.0} requests/s",
+        counted(scenario.nodes.count.into(), "load balancer"),
+        counted(scenario.configured_count().into(), "server"),
+        scenario.slots(),
+        scenario.capacity_per_s()
+    )
+}
+
+/// Describes the mean load, a notable peak, and any zone that is overloaded.
+fn describe_load(scenario: &Scenario) -> String {
+    let Some(rate) = scenario.offered_per_s() else {
+        return "as recorded in the trace".to_owned();
+    };
     let capacity = scenario.capacity_per_s();
-    let share = |rate: f64| {
+    let relative = |rate: f64| {
         let note = match rate >= capacity {
             _ if scenario.is_scaled() => " at the start",
             true if scenario.has_memory() => " (overload, unless each goes where it is remembered)",
@@ -51,169 +137,108 @@ pub fn summary(scenario: &Scenario) -> String {
         };
         format!("{:.1} % of the capacity{note}", 100.0 * rate / capacity)
     };
-    let load = scenario
-        .offered_per_s()
-        .map_or("as recorded in the trace".to_owned(), |rate| {
-            let peak = scenario
-                .peak_per_s()
-                .filter(|(peak, _)| peak - rate > PEAK_LEAST * capacity);
-            let peak = peak.map(|(peak, when)| format!("; at its peak {when}: {}", share(peak)));
-            let (requests, peak) = (
-                rate * seconds(scenario.duration_ns),
-                peak.unwrap_or_default(),
-            );
-            let of_zone = |(zone, own, part): (&str, f64, f64)| {
-                let load = own * rate / (part * capacity);
-                (load >= 1.0).then(|| format!("; in zone {zone} {:.0} % (overload)", 100.0 * load))
-            };
-            let zones: String = scenario
-                .zone_shares()
-                .into_iter()
-                .filter_map(of_zone)
-                .collect();
-            format!(
-                "{rate:.0} requests/s, {}, {requests:.0} per run{peak}{zones}",
-                share(rate)
-            )
-        });
-    let has_own = scenario
-        .policies
-        .iter()
-        .any(|policy| policy.system().is_none());
-    let heartbeats = if !has_own {
-        "none: servers send none to real systems".to_owned()
-    } else if heartbeat.is_on {
-        let late = scenario.too_old_ns(&scenario.network.server_node).map(|oldest_ns| {
-            let oldest = duration(oldest_ns);
-            format!(
-                "\n           healthy servers look failed, for heartbeats are {oldest} old when the next ones come: \
-                 set `heartbeat.failure_timeout` above that"
-            )
-        });
-        format!(
-            "every {} ({:.2} mean service times), failure timeout {}{}",
-            duration(heartbeat.interval_ns),
-            heartbeat.interval_ns as f64 / scenario.service_ns_mean(),
-            duration(heartbeat.failure_timeout_ns),
-            late.unwrap_or_default(),
-        )
-    } else {
-        "off".to_owned()
-    };
-    let bounds = scenario.expect.len() as u64;
-    let run = memory::estimate(scenario);
-    let [all, views, queues] = [run.bytes, run.views_bytes, run.queues_bytes].map(memory::show);
-    format!(
-        "scenario   {name}, seed {seed}, {repeated}\n\
-         duration   {}, warm-up {warmup}\n\
-         engine     time step {}, control interval {}\n\
-         fleet      {}, {}, {} slots, capacity {capacity:.0} requests/s\n\
-         network    {} from a load balancer to a server and back (network.node_server)\n\
-         {}{}\
-         load       {load}\n\
-         {}\
-         heartbeat  {heartbeats}\n\
-         policies   {}\n\
-         {}\
-         memory     about {all} per run ({views} for views, {queues} for queues)\n\
-         {}{}{}{}{}",
-        duration(scenario.duration_ns),
-        duration(engine.tick_ns),
-        duration(engine.quantum_ns),
-        counted(scenario.nodes.count.into(), "load balancer"),
-        counted(scenario.configured_count().into(), "server"),
-        scenario.slots(),
-        duration(scenario.network.round_trip_ns().round() as Nanos),
-        block(
-            "servers",
-            scenario
-                .servers
-                .iter()
-                .enumerate()
-                .flat_map(|(i, g)| group(scenario, i, g))
-        ),
-        block("zones", zones(scenario)) + &block("behind", tiers::describe_loads(scenario)),
-        block("requests", scenario.requests.iter().map(kind))
-            + &if has_own {
-                attempts(scenario)
-            } else {
-                String::new()
-            },
-        scenario
-            .policies
-            .iter()
-            .map(PolicyConfig::name)
-            .collect::<Vec<_>>()
-            .join(", "),
-        (0..scenario.policies.len())
-            .filter_map(|policy| system(scenario, policy))
-            .collect::<String>(),
-        block("faults", tiers::describe_faults(scenario)),
-        block("", without_effect(scenario)),
-        block("sessions", sessions(scenario)),
-        block(
-            "detection",
-            if has_own {
-                detection(scenario)
-            } else {
-                Vec::new()
-            }
-        ),
-        block("expected", (bounds > 0).then(|| counted(bounds, "bound"))),
-    )
+    let requests = rate * seconds(scenario.duration_ns);
+    let mut text = format!(
+        "{rate:.0} requests/s, {}, {requests:.0} per run",
+        relative(rate)
+    );
+    if let Some((peak, when)) = scenario.peak_per_s()
+        && peak - rate > MIN_NOTABLE_PEAK * capacity
+    {
+        let _ = write!(text, "; at its peak {when}: {}", relative(peak));
+    }
+    for (zone, traffic_share, capacity_share) in scenario.zone_shares() {
+        let load = traffic_share * rate / (capacity_share * capacity);
+        if load >= 1.0 {
+            let _ = write!(text, "; in zone {zone} {:.0} % (overload)", 100.0 * load);
+        }
+    }
+    text
 }
 
-/// Lines with a label before the first; at most [`LINES_MAX`] are shown.
+fn describe_heartbeats(scenario: &Scenario) -> String {
+    let heartbeat = &scenario.heartbeat;
+    if !has_plain_policy(scenario) {
+        return "none: servers send none to real systems".to_owned();
+    }
+    if !heartbeat.is_on {
+        return "off".to_owned();
+    }
+    let mut text = format!(
+        "every {} ({:.2} mean service times), failure timeout {}",
+        duration(heartbeat.interval_ns),
+        heartbeat.interval_ns as f64 / scenario.service_ns_mean(),
+        duration(heartbeat.failure_timeout_ns),
+    );
+    if let Some(age_ns) = scenario.too_old_ns(&scenario.network.server_node) {
+        let _ = write!(
+            text,
+            "\n           healthy servers look failed, for heartbeats are {} old when the next \
+             ones come: set `heartbeat.failure_timeout` above that",
+            duration(age_ns)
+        );
+    }
+    text
+}
+
+fn describe_memory_use(scenario: &Scenario) -> String {
+    let estimate = memory::estimate(scenario);
+    let [total, views, queues] =
+        [estimate.bytes, estimate.views_bytes, estimate.queues_bytes].map(memory::show);
+    format!("about {total} per run ({views} for views, {queues} for queues)")
+}
+
+/// Formats a line with its label in the left column.
+fn line(label: &str, text: &str) -> String {
+    format!("{label:<10} {text}\n")
+}
+
+/// Formats up to [`MAX_BLOCK_LINES`] lines, of which only the first has the label.
 fn block(label: &str, lines: impl IntoIterator<Item = String>) -> String {
-    let mut lines = lines.into_iter();
-    let shown: Vec<String> = lines.by_ref().take(LINES_MAX).collect();
-    let rest = if lines.next().is_some() {
-        "           ...\n"
-    } else {
-        ""
-    };
-    let lines = shown
-        .iter()
-        .enumerate()
-        .map(|(i, line)| format!("{:<10} {line}\n", if i == 0 { label } else { "" }));
-    lines.collect::<String>() + rest
+    let mut block = String::new();
+    for (index, text) in lines.into_iter().enumerate() {
+        if index == MAX_BLOCK_LINES {
+            return block + &line("", "...");
+        }
+        block += &line(if index == 0 { label } else { "" }, &text);
+    }
+    block
 }
 
-/// A kind of requests, and who sends them.
-fn kind(
-    RequestKind {
+/// Describes a request kind: its source and the work that it takes.
+fn describe_request_kind(kind: &RequestKind) -> String {
+    let RequestKind {
         name,
         share_ppm,
         closed_loop,
         service,
         tokens,
         priority,
-    }: &RequestKind,
-) -> String {
+    } = kind;
     let share = (*share_ppm > 0).then(|| format!("{} % of the load", f64::from(*share_ppm) / 1e4));
     let clients = closed_loop
         .as_ref()
-        .map(|own| counted(own.clients.into(), "client") + " beside the load");
-    let whose = share
+        .map(|closed_loop| counted(closed_loop.clients.into(), "client") + " beside the load");
+    let sources = share
         .into_iter()
         .chain(clients)
         .collect::<Vec<_>>()
         .join(" and ");
-    let takes = match tokens {
-        Some(own) => format!(
+    let work = match tokens {
+        Some(tokens) => format!(
             "prompts of {} tokens, answers of {}, priority {priority}",
-            own.prompt, own.output
+            tokens.prompt, tokens.output
         ),
         None => format!(
             "service {} on average",
             rounded(service.as_ref().map_or(0.0, ServiceDistribution::mean_ns))
         ),
     };
-    format!("{name}: {whose}, {takes}")
+    format!("{name}: {sources}, {work}")
 }
 
-/// What a server remembers, and what it takes longer if it does not.
-fn remembered(group: &ServerGroup) -> String {
+/// Describes a server's cache and its miss penalty. Returns an empty string if it has no cache.
+fn describe_cache(group: &ServerGroup) -> String {
     let Some(memory) = &group.conduct.memory else {
         return String::new();
     };
@@ -227,8 +252,8 @@ fn remembered(group: &ServerGroup) -> String {
     )
 }
 
-/// A group of servers, with the least latency that can be expected of it.
-fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] {
+/// Describes a server group in two lines: its size, and the lowest latency that it can achieve.
+fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] {
     let ServerGroup {
         name,
         count,
@@ -248,7 +273,7 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
     let quantile = |q| {
         latencies
             .as_ref()
-            .and_then(|all| all.quantile_ns(q))
+            .and_then(|table| table.quantile_ns(q))
             .map(|ns| rounded(ns as f64))
     };
     let times = match (quantile(0.5), quantile(0.99)) {
@@ -260,9 +285,10 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
                 0 => String::new(),
                 readers => format!("; the first {readers} only read, the others only write"),
             },
-            tokens
-                .offload
-                .map_or_else(String::new, |own| format!("; {} in main memory", own.size))
+            tokens.offload.map_or_else(String::new, |offload| format!(
+                "; {} in main memory",
+                offload.size
+            ))
         ),
         (Some(p50), Some(p99)) => {
             let mean = rounded(service.mean_ns() / speed);
@@ -274,7 +300,7 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
         counted((*count).into(), "server"),
         counted((*capacity).into(), "slot"),
     );
-    let most = group.autoscale.map_or_else(String::new, |autoscale| {
+    let autoscaling = group.autoscale.map_or_else(String::new, |autoscale| {
         let what = if group.conduct.tokens.is_some() {
             "of the memory in use"
         } else {
@@ -285,19 +311,19 @@ fn group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] 
             autoscale.max, autoscale.target_percent
         )
     });
-    let remembered = remembered(group);
+    let cache = describe_cache(group);
     let handshake = group
         .handshake_ns
         .map(|ns| format!("; {} for a new connection", duration(ns)))
         .unwrap_or_default();
     [
-        format!("{name}{servers}{most} with {slots}; {queue}"),
-        format!("  {times}{remembered}{handshake}"),
+        format!("{name}{servers}{autoscaling} with {slots}; {queue}"),
+        format!("  {times}{cache}{handshake}"),
     ]
 }
 
-/// Who is in each zone, and the rule between them.
-fn zones(scenario: &Scenario) -> impl Iterator<Item = String> {
+/// Describes the load balancers and servers in each zone, and the rule for routing between zones.
+fn describe_zones(scenario: &Scenario) -> impl Iterator<Item = String> {
     let (mut servers, nodes) = (scenario.server_zones(), scenario.node_zones());
     servers.truncate(scenario.configured_count() as usize);
     let names = scenario.zone_names();
@@ -305,12 +331,8 @@ fn zones(scenario: &Scenario) -> impl Iterator<Item = String> {
         "zones = \"{}\" says where requests go",
         scenario.zones.word()
     );
-    // Systems have rules of their own.
-    let is_used = scenario
-        .policies
-        .iter()
-        .any(|policy| policy.system().is_none());
-    let rule = (is_used && !names.is_empty()).then_some(rule);
+    // Real proxies have their own zone rules.
+    let rule = (has_plain_policy(scenario) && !names.is_empty()).then_some(rule);
     let count = |zones: &[&str], name| zones.iter().filter(|zone| **zone == name).count() as u64;
     let zone = |name| {
         let (nodes, servers) = (count(&nodes, name), count(&servers, name));
@@ -324,14 +346,15 @@ fn zones(scenario: &Scenario) -> impl Iterator<Item = String> {
     zones.into_iter().chain(rule)
 }
 
-/// What a real system does besides the selection of a server; nothing of another policy.
-fn system(scenario: &Scenario, policy: usize) -> Option<String> {
+/// Describes the failure detection, retries and connections of a real proxy. Returns `None` if the
+/// policy is a plain algorithm.
+fn describe_proxy(scenario: &Scenario, policy: usize) -> Option<String> {
     let name = scenario.policies[policy].name();
     let (system, variant) = scenario.policies[policy].system()?;
-    let general = &scenario.zones;
+    let general_zones = &scenario.zones;
     let scenario = &*scenario.under(policy);
     let title = system.describe(variant);
-    let out = noticed(scenario, "only the policy notices a failed server");
+    let detection = describe_detection(scenario, "only the policy notices a failed server");
     let retries = &scenario.workload.attempts.retries;
     let kinds: Vec<&str> = retries.on.iter().map(Alternatives::word).collect();
     let kinds = kinds.join(", ");
@@ -356,16 +379,16 @@ fn system(scenario: &Scenario, policy: usize) -> Option<String> {
                 )
             });
     let zones = match &scenario.zones {
-        zones if zones == general => String::new(),
+        zones if zones == general_zones => String::new(),
         zones => format!("; zones = \"{}\"", zones.word()),
     };
     Some(format!(
-        "{name:<10} {title}:\n           {out}; {retries}{connections}{zones}\n"
+        "{name:<10} {title}:\n           {detection}; {retries}{connections}{zones}\n"
     ))
 }
 
-/// Which servers clients go to, and whether these remember them.
-fn sessions(scenario: &Scenario) -> Vec<String> {
+/// Describes how sessions stick to servers, or warns that a hashing policy has no sessions to use.
+fn describe_sessions(scenario: &Scenario) -> Vec<String> {
     let Scenario {
         workload,
         policies,
@@ -395,8 +418,8 @@ fn sessions(scenario: &Scenario) -> Vec<String> {
     lines
 }
 
-/// Faults that some policies never notice.
-fn without_effect(scenario: &Scenario) -> Option<String> {
+/// Warns that heartbeat faults do not affect real proxies, if the scenario has both.
+fn describe_ineffective_faults(scenario: &Scenario) -> Option<String> {
     let faults = scenario
         .faults
         .iter()
@@ -416,8 +439,8 @@ fn without_effect(scenario: &Scenario) -> Option<String> {
     })
 }
 
-/// How many further attempts requests may make.
-fn attempts(scenario: &Scenario) -> String {
+/// Describes the limits on retries and hedges, as complete labeled lines.
+fn describe_attempts(scenario: &Scenario) -> String {
     let line = |what: &str, max: u32, budget_ppm: Option<u32>| {
         let budget = budget_ppm.map_or("no budget".to_owned(), |ppm| {
             let (percent, share) = (f64::from(ppm) / 1e4, f64::from(ppm) / 1e6);
@@ -436,21 +459,24 @@ fn attempts(scenario: &Scenario) -> String {
     retries.into_iter().chain(hedges).collect()
 }
 
-/// What load balancers do when servers fail, if any does.
-fn detection(scenario: &Scenario) -> Vec<String> {
+/// Describes failure detection and the panic threshold. Returns no lines if nothing fails.
+fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     if scenario.is_calm() {
         return Vec::new();
     }
-    let mut lines = vec![noticed(scenario, "a failed server is never noticed")];
+    let mut lines = vec![describe_detection(
+        scenario,
+        "a failed server is never noticed",
+    )];
     let HealthConfig {
         health_checks,
         outlier_ejection,
         ..
     } = &scenario.health;
-    // Nobody panics because of silence.
-    let judges = health_checks.is_some() || outlier_ejection.is_some();
+    // Missing heartbeats alone never trigger panic mode.
+    let can_panic = health_checks.is_some() || outlier_ejection.is_some();
     let panic = scenario.health.panic_threshold;
-    if panic > 0.0 && judges {
+    if panic > 0.0 && can_panic {
         let percent = 100.0 * panic;
         lines.push(format!(
             "if fewer than {percent} % are available, all are used (panic_threshold = {panic})"
@@ -459,8 +485,9 @@ fn detection(scenario: &Scenario) -> Vec<String> {
     lines
 }
 
-/// How load balancers notice that a server has failed, and how soon.
-fn noticed(scenario: &Scenario, otherwise: &str) -> String {
+/// Describes how load balancers detect a failed server, and how soon. Returns `fallback` if they
+/// have no means of detection.
+fn describe_detection(scenario: &Scenario, fallback: &str) -> String {
     let Scenario {
         health, heartbeat, ..
     } = scenario;
@@ -481,8 +508,8 @@ fn noticed(scenario: &Scenario, otherwise: &str) -> String {
             ),
         });
     let ejection = health.outlier_ejection.filter(|ejection| {
-        let most = ejection.max_ejected * f64::from(scenario.server_count());
-        ejection.cap != EjectionCap::Never || most >= 1.0
+        let max_ejected = ejection.max_ejected * f64::from(scenario.server_count());
+        ejection.cap != EjectionCap::Never || max_ejected >= 1.0
     });
     let ejection = ejection.map(|ejection| ejection.consecutive_failures);
     let ejection = ejection.filter(|failures| *failures > 0);
@@ -492,7 +519,7 @@ fn noticed(scenario: &Scenario, otherwise: &str) -> String {
         .flatten()
         .collect::<Vec<_>>()[..]
     {
-        [] => otherwise.to_owned(),
+        [] => fallback.to_owned(),
         ways => format!("a failed server is noticed {}", ways.join(", or ")),
     }
 }
@@ -501,7 +528,7 @@ fn noticed(scenario: &Scenario, otherwise: &str) -> String {
 mod tests {
     use super::*;
 
-    fn told(overrides: &[(&str, &str)]) -> String {
+    fn summarize(overrides: &[(&str, &str)]) -> String {
         let overrides = overrides
             .iter()
             .map(|(key, value)| (key.to_string(), value.to_string()));
@@ -516,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn retries_of_systems_are_told_as_they_are() {
+    fn the_retries_of_real_proxies_are_described() {
         for (policy, expected) in [
             (
                 "nginx",
@@ -526,14 +553,14 @@ mod tests {
             ("envoy", "1 retry when refused, lost"),
             ("linkerd", "no retries"),
         ] {
-            let text = told(&[("policy", policy)]);
+            let text = summarize(&[("policy", policy)]);
             assert!(text.contains(&format!("; {expected}\n")), "{text}");
         }
     }
 
-    /// The mean load of a run hides its peak. This fleet can serve 2 000 requests a second, for 2 s.
+    /// The mean load hides a peak. This fleet can serve 2,000 req/s, and the run lasts 2 s.
     #[test]
-    fn an_overload_at_the_peak_is_told() {
+    fn an_overload_at_the_peak_is_mentioned() {
         for (arrivals, expected) in [
             (
                 "{ burst = { rate = '50%', peak = '150%', at = '1s', for = '200ms' } }",
@@ -550,7 +577,7 @@ mod tests {
                 "1410 requests/s, 70.5 % of the capacity, 2820 per run\n",
             ),
         ] {
-            let summary = told(&[("workload.arrivals", arrivals)]);
+            let summary = summarize(&[("workload.arrivals", arrivals)]);
             assert!(
                 summary.contains(&format!("load       {expected}")),
                 "{summary}"
