@@ -122,3 +122,34 @@ impl PoolOversubscription {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_points::scenario;
+
+    /// The database has two servers and retries once, which doubles the attempts.
+    #[test]
+    fn retries_of_all_tiers_multiply() {
+        for (front_retries, expected) in [
+            ("max = 2", 6.0),
+            ("max = 2, on = ['refused']", 2.0),
+            ("max = 2, budget = 0.5", 3.0),
+            // Only three other servers can be tried.
+            ("max = 9, avoid = 'tried'", 8.0),
+        ] {
+            let front = scenario(&format!(
+                "workload.retries = {{ {front_retries} }}
+                 servers.0.calls = 'db'
+                 fleet.db.policy = 'random'
+                 fleet.db.workload.retries.max = 1
+                 fleet.db.servers = [{{ count = 2, capacity = 4, service.constant.mean = '5ms' }}]"
+            ));
+            let amplification = DependencyLoad::all(&front)[0].max_amplification;
+            assert!(
+                (amplification - expected).abs() < 1e-9,
+                "{front_retries}: {amplification}"
+            );
+        }
+    }
+}

@@ -18,6 +18,8 @@ pub mod limits;
 pub mod run;
 pub mod scenario;
 pub mod wizard;
+#[cfg(test)]
+mod test_points;
 
 use std::sync::OnceLock;
 

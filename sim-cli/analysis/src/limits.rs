@@ -204,3 +204,83 @@ fn sets_limit(value: &Value) -> bool {
     !matches!(value.as_str(), Some("unbounded" | "unlimited" | "never"))
         && value.as_table().is_none_or(|table| !table.is_empty())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_points::{point, results};
+
+    fn parse(toml: &str) -> Value {
+        toml.parse::<toml::Table>().expect("valid TOML").into()
+    }
+
+    fn show(settings: &KeyValues) -> String {
+        let settings = settings
+            .iter()
+            .map(|(key, value)| format!("{key} = {value}"));
+        settings.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn only_events_that_happened_are_reported_with_their_highest_count() {
+        let points = [3.0, 0.0, 2.0].map(|full| {
+            point(
+                "servers.0.backlog = 7",
+                &[(MetricId::Full, full), (MetricId::Lost, 0.0)],
+            )
+        });
+        let expected = LimitHit {
+            event: LimitEvent::ServerFull,
+            max_count: 3.0,
+            settings: [("servers.0.backlog".to_owned(), 7.into())].into(),
+        };
+        assert_eq!(limits_hit(&results(points.into())), [expected]);
+    }
+
+    #[test]
+    fn a_real_proxy_reports_only_the_settings_that_it_has() {
+        let scenario = parse(
+            "on_no_server = 'reject'
+             [policy]
+             nginx = { max_fails = 1, on_no_server = 'reject' }
+             linkerd.on_no_server.queue.limit = 9
+             random = {}",
+        );
+        for (policy, expected) in [
+            ("nginx", "policy.nginx.max_fails = 1"),
+            (
+                "linkerd",
+                "policy.linkerd.on_no_server = { queue = { limit = 9 } }",
+            ),
+            ("random", "on_no_server = \"reject\""),
+        ] {
+            let point = point(&format!("policy = '{policy}'"), &[]);
+            let settings =
+                effective_settings(&scenario, point.config(), &["max_fails", "on_no_server"]);
+            assert_eq!(show(&settings), expected);
+        }
+    }
+
+    #[test]
+    fn a_pattern_matches_all_values_that_set_a_limit() {
+        let scenario = parse(
+            "drain = '10s'
+             shed = {}
+             workload = { timeout = 'never', retries = { max = 1, budget = 0.2 } }
+             servers = [{ backlog = 16 }, { backlog = 'unbounded' }, { backlog = 2 }]",
+        );
+        for (pattern, expected) in [
+            ("drain", "drain = \"10s\""),
+            ("workload.retries.budget", "workload.retries.budget = 0.2"),
+            (
+                "servers.N.backlog",
+                "servers.0.backlog = 16, servers.2.backlog = 2",
+            ),
+            ("faults.N.add.backlog", ""),
+            ("shed", ""),
+            ("workload.timeout", ""),
+        ] {
+            assert_eq!(show(&find_limits(&scenario, "", pattern)), expected);
+        }
+    }
+}

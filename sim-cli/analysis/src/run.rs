@@ -336,3 +336,6 @@ pub fn required_chat_warmup_s(scenario: &Scenario) -> Option<f64> {
     let warmup_s = (requests / scenario.arrivals_per_s()).ceil();
     (seconds(scenario.warmup_ns) < warmup_s).then_some(warmup_s)
 }
+
+#[cfg(test)]
+mod tests;

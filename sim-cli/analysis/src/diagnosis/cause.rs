@@ -289,3 +289,6 @@ pub(super) fn costly_miss_share(point: &Point) -> Option<f64> {
         penalty_ns / 1e6 > SIGNIFICANT_SHARE * latency_ms || added_utilization > SIGNIFICANT_SHARE;
     (miss_share > MIN_AVOIDABLE_MISS_SHARE && is_costly).then_some(miss_share)
 }
+
+#[cfg(test)]
+mod tests;

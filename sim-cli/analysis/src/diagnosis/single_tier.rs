@@ -316,3 +316,6 @@ fn check_connections(point: &Point) -> Option<Diagnosis> {
     (handshakes_ns > significant_requests * scenario.service_ns_mean())
         .then_some(Diagnosis::HandshakeLoad)
 }
+
+#[cfg(test)]
+mod tests;

@@ -280,3 +280,6 @@ fn check_oversubscription(tiers: &[Tier], index: usize) -> Option<TierProblem> {
         .filter(|_| tiers[index].mostly_fails_with(MetricId::Full))
         .map(TierProblem::PoolOversubscribed)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,7 +1,6 @@
 //! The error responses of the API.
 
 use bench_harness::error::StoreError;
-use lbsim_render::format::errors;
 use lbsim_render::wizard::fleet::InvalidAnswer;
 use serde::Serialize;
 use serde_json::Value;

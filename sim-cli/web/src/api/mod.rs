@@ -161,8 +161,6 @@ impl Session {
                 traces: &|config: &TraceConfig| self.open_trace(config),
                 run,
 summarize: lbsim_render::json::point::with_all_metrics,
-summarize: lbsim_render::json::point::with_all_metrics,
-summarize: lbsim_render::json::point::with_all_metrics,
             };
             film::write(&animation, executor, out)
         })))

@@ -1,0 +1,173 @@
+//! Tests each finding and warning on both sides of its threshold.
+
+use std::sync::Arc;
+
+use sim_core::base::time::SECOND;
+use sim_core::model::result::{Bin, RunResult};
+
+use super::*;
+use crate::test_points::{point, results, scenario};
+
+/// Turns the base scenario into one with LLM servers.
+const LLM: &str = "servers = [{ count = 4, capacity = 8, memory.size = 100000, tokens = { prefill = '10000/s', step = '10ms' } }]
+    workload.tokens = { prompt = 100, output = 10 }";
+
+fn with_details(mut point: Point, details: RunResult) -> Point {
+    point.runs[0].details = Some(Arc::new(details));
+    point
+}
+
+#[test]
+fn goals_are_met_if_less_than_one_percent_is_late() {
+    for (goodput_per_s, is_met) in [(9.91, true), (9.89, false)] {
+        let values = [(MetricId::GoodputPerS, goodput_per_s)];
+        let goal = GoalResult::for_point(&point(
+            &format!("{LLM}\nworkload.goals.first_token = '1s'"),
+            &values,
+        ));
+        assert_eq!(goal.map(|goal| goal.is_met), Some(is_met));
+        assert_eq!(GoalResult::for_point(&point(LLM, &values)), None);
+    }
+}
+
+#[test]
+fn idle_servers_are_reported_for_llm_policies_that_route_by_key() {
+    for (workload, policy, idle, is_reported) in [
+        (LLM, "ring_hash", 1.0, true),
+        (LLM, "ring_hash", 0.9, false),
+        (LLM, "random", 1.0, false),
+        ("", "ring_hash", 1.0, false),
+    ] {
+        let changes = format!("{workload}\npolicy = '{policy}'\nworkload.keys.uniform.count = 9");
+        let point = point(&changes, &[(MetricId::IdleServers, idle)]);
+        assert_eq!(idle_llm_servers(&point).is_some(), is_reported, "{changes}");
+    }
+}
+
+#[test]
+fn session_moves_are_reported_from_one_percent() {
+    for (sticky, moves, is_reported) in [
+        ("sticky.by = 'cookie'", 0.01, true),
+        ("sticky.by = 'cookie'", 0.009, false),
+        ("", 0.5, false),
+    ] {
+        let changes = format!("workload.sessions.count = 10\n{sticky}");
+        let point = point(&changes, &[(MetricId::MovesPerSession, moves)]);
+        assert_eq!(sticky_session_moves(&point).is_some(), is_reported);
+    }
+}
+
+#[test]
+fn any_shortage_counts_against_an_autoscaler() {
+    let shortage = ScalingOutcome::Shortage {
+        duration_s: 0.1,
+        limit: ScalingLimit::TooSlow,
+    };
+    for (shortage_s, busiest_zone, expected) in [
+        (0.0, 0.95, ScalingOutcome::Sufficient),
+        (0.0, 0.96, ScalingOutcome::FullZone),
+        (0.1, 0.96, shortage),
+    ] {
+        let values = [
+            (MetricId::ServersMax, 5.0),
+            (MetricId::ShortOfServersS, shortage_s),
+            (MetricId::ZoneUtilizationMax, busiest_zone),
+        ];
+        let point = point("servers.0.autoscale = { target = '60%', max = 8 }", &values);
+        assert_eq!(
+            Scaling::for_point(&point).map(|scaling| scaling.outcome),
+            Some(expected)
+        );
+    }
+}
+
+#[test]
+fn faults_outside_the_measurement_window_cause_warnings() {
+    let warn = |fault: &str| {
+        warnings(&results(vec![point(
+            &format!("warmup = '10s'\nfaults = [{{ {fault} }}]"),
+            &[],
+        )]))
+    };
+    let too_early = Warning::FaultDuringWarmup {
+        fault_ns: SECOND,
+        window_start_ns: 10 * SECOND,
+    };
+    assert_eq!(
+        warn("at = '1s', for = '9s', crash.servers = '0..1'"),
+        [too_early]
+    );
+    assert_eq!(warn("at = '1s', for = '10s', crash.servers = '0..1'"), []);
+
+    // The restart of four servers takes 35 s.
+    let restart = "restart = { servers = '100%', every = '10s', down = '5s' }";
+    let unfinished = Warning::RestartUnfinished {
+        restart_end_ns: 101 * SECOND,
+        duration_ns: 100 * SECOND,
+    };
+    assert_eq!(warn(&format!("at = '65s', {restart}")), []);
+    assert_eq!(warn(&format!("at = '66s', {restart}")), [unfinished]);
+}
+
+#[test]
+fn littles_law_is_only_checked_with_enough_data() {
+    for (ratio, requests, service_ms, warns) in [
+        (0.5, 1000, 10.0, false),
+        (0.49, 1000, 10.0, true),
+        (1.5, 1000, 10.0, false),
+        (1.51, 1000, 10.0, true),
+        (2.0, 999, 10.0, false),
+        (2.0, 1000, 2000.0, true),
+        (2.0, 1000, 2001.0, false),
+    ] {
+        let values = [
+            (MetricId::LittleRatio, ratio),
+            (MetricId::WaitMsMean, 0.0),
+            (MetricId::ServiceMsMean, service_ms),
+        ];
+        let details = RunResult {
+            served: requests,
+            series: vec![Bin {
+                active: requests,
+                ..Bin::default()
+            }],
+            ..RunResult::default()
+        };
+        let point = with_details(point("heartbeat = 'off'", &values), details);
+        assert_eq!(
+            check_littles_law(&point).is_some(),
+            warns,
+            "{ratio} {requests} {service_ms}"
+        );
+    }
+}
+
+#[test]
+fn a_trace_ends_early_if_the_last_five_percent_are_silent() {
+    let changes = "workload.arrivals = { trace = { file = 'trace.csv', rate = '100/s' } }
+                   engine.sample_interval = '1s'";
+    for (busy_s, expected) in [(95, Some(95 * SECOND)), (96, None)] {
+        let mut series = vec![Bin::default(); 100];
+        series[busy_s - 1].counts.arrived = 1;
+        let point = with_details(
+            point(changes, &[]),
+            RunResult {
+                series,
+                ..RunResult::default()
+            },
+        );
+        assert_eq!(early_trace_end_ns(&point), expected);
+    }
+}
+
+#[test]
+fn chats_need_a_warmup_of_three_requests_per_session() {
+    for (warmup_s, history, expected) in
+        [(29, true, Some(30.0)), (30, true, None), (29, false, None)]
+    {
+        let changes = format!(
+            "{LLM}\nwarmup = '{warmup_s}s'\nworkload.sessions = {{ count = 1000, requests = 5, history = {history} }}"
+        );
+        assert_eq!(required_chat_warmup_s(&scenario(&changes)), expected);
+    }
+}
