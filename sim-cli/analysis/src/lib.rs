@@ -17,9 +17,9 @@ pub mod diagnosis;
 pub mod limits;
 pub mod run;
 pub mod scenario;
-pub mod wizard;
 #[cfg(test)]
 mod test_points;
+pub mod wizard;
 
 use std::sync::OnceLock;
 

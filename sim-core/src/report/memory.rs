@@ -106,8 +106,7 @@ fn estimate_tier(scenario: &Scenario) -> MemoryEstimate {
         1.0
     };
     let caches = copies * scenario.keys_remembered() * KEY_BYTES;
-    let views =
-        sessions + remembered + nodes * (servers * view_bytes(scenario) + peers + connections);
+    let views = sessions + caches + nodes * (servers * view_bytes(scenario) + peers + connections);
     let queues = queues_bytes(scenario);
     let tables = scenario.policies.iter().map(|policy| match policy.plain() {
         PolicyConfig::Maglev(maglev) => MAGLEV_ENTRY_BYTES * f64::from(maglev.table_size),

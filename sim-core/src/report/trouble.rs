@@ -1,7 +1,7 @@
 //! Measures how long a system takes to recover from a fault.
 
 use super::columns::window_bins;
-use super::worst::Period;
+use super::worst::Part;
 use crate::base::time::{Nanos, SECOND};
 use crate::config::Scenario;
 use crate::model::result::{Bin, RunResult};
@@ -38,7 +38,7 @@ pub fn trouble_ns(scenario: &Scenario, replications: &[&RunResult], limits: Limi
         let bins = runs
             .iter()
             .flat_map(|bins| &bins[*first..(first + size).min(length)]);
-        let Period { counts, p99_ns } = Period::new(bins);
+        let Part { counts, p99_ns } = Part::new(bins);
         counts.failed_share() > limits.failed_share || p99_ns > limits.p99_ns
     };
     let last = (0..length).step_by(size).rev().find(is_bad);

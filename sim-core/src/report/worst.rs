@@ -47,14 +47,15 @@ pub struct Worst {
 
 /// Consecutive intervals of the time series, pooled over all replications.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Period {
+pub struct Part {
+    /// The requests that arrived and those that ended in the period.
     pub counts: Counts,
     /// Mean of the intervals' p99, weighted by their successful requests, or 0 without latencies. The
     /// exact p99 of the pooled requests is not recorded.
     pub p99_ns: f64,
 }
 
-impl Period {
+impl Part {
     /// Pools the given intervals.
     pub fn new<'b>(bins: impl Iterator<Item = &'b Bin>) -> Self {
         let (mut counts, mut p99_sum, mut weight) = (Counts::default(), 0.0, 0.0);
@@ -109,17 +110,17 @@ struct Stretch {
     intervals: Range<usize>,
     /// The intervals in which the trouble may have begun.
     onset: Range<usize>,
-    summary: Period,
+    summary: Part,
 }
 
 impl Series<'_> {
-    fn pool(&self, intervals: Range<usize>) -> Period {
-        Period::new(self.runs.iter().flat_map(|bins| &bins[intervals.clone()]))
+    fn pool(&self, intervals: Range<usize>) -> Part {
+        Part::new(self.runs.iter().flat_map(|bins| &bins[intervals.clone()]))
     }
 
     /// Divides the series into periods of about `min_requests` requests or more. Returns the number of
     /// intervals per period and the periods, or `None` if there would be too few.
-    fn divide(&self, min_requests: u64) -> Option<(usize, Vec<Period>)> {
+    fn divide(&self, min_requests: u64) -> Option<(usize, Vec<Part>)> {
         let count = (self.requests / min_requests)
             .min(MAX_PERIODS)
             .min(self.len as u64);
@@ -141,7 +142,7 @@ impl Series<'_> {
         let (size, periods) = self.divide(MIN_REQUESTS_FOR_ERRORS)?;
         let error_rates = periods.iter().map(|period| period.counts.failed_share());
         let threshold = BAD_FACTOR * tenth_percentile(error_rates) + ERROR_RATE_MARGIN;
-        let merge = |stretch: &Range<usize>| Period::merge(&periods[stretch.clone()]);
+        let merge = |stretch: &Range<usize>| Part::merge(&periods[stretch.clone()]);
         let worst = bad_stretches(&periods, |period| period.counts.failed_share() > threshold)
             .into_iter()
             .min_by_key(|stretch| Reverse((merge(stretch).failures(), stretch.len())))?;
@@ -154,7 +155,7 @@ impl Series<'_> {
         let intervals = first..last + 1;
         Some(Stretch {
             onset: untrimmed.start..first + 1,
-            summary: Period {
+            summary: Part {
                 counts: self.pool(intervals.clone()).counts,
                 ..merge(&worst)
             },
@@ -178,7 +179,7 @@ impl Series<'_> {
         Some(Stretch {
             onset: intervals.start..intervals.start + size,
             intervals,
-            summary: Period::merge(&periods[worst]),
+            summary: Part::merge(&periods[worst]),
         })
     }
 }
@@ -191,7 +192,7 @@ fn tenth_percentile(values: impl Iterator<Item = f64>) -> f64 {
 }
 
 /// Groups the bad periods into ranges of indices, bridging gaps of up to [`MAX_GAP`] periods.
-fn bad_stretches(periods: &[Period], is_bad: impl Fn(&Period) -> bool) -> Vec<Range<usize>> {
+fn bad_stretches(periods: &[Part], is_bad: impl Fn(&Part) -> bool) -> Vec<Range<usize>> {
     let mut stretches: Vec<Range<usize>> = Vec::new();
     for index in (0..periods.len()).filter(|&index| is_bad(&periods[index])) {
         match stretches.last_mut() {

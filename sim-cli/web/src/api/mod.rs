@@ -160,7 +160,7 @@ impl Session {
                 toml: &toml,
                 traces: &|config: &TraceConfig| self.open_trace(config),
                 run,
-summarize: lbsim_render::json::point::with_all_metrics,
+                summarize: lbsim_render::json::point::with_all_metrics,
             };
             film::write(&animation, executor, out)
         })))

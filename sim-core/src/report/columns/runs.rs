@@ -170,7 +170,7 @@ metrics! {
     };
     /// Utilization of the servers in the busiest zone.
     "zone_utilisation_max" => ZoneUtilizationMax: "share", less =
-        zones(s, r).iter().filter_map(|zone| zone.utilization).reduce(f64::max);
+        zones(s, r).iter().filter_map(|zone| zone.utilisation).reduce(f64::max);
     /// Highest mean latency of any zone, counting each request in the zone where it entered.
     "zone_latency_ms_max" => ZoneLatencyMsMax: "ms", less =
         zones(s, r).iter().filter_map(|zone| zone.latency_ms_mean).reduce(f64::max);
