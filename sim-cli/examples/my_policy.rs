@@ -1,20 +1,23 @@
-//! `lbsim` with a policy of its own: `cargo run --release --example my_policy -- run herd --set policy=memory`.
-//! `docs/custom-policy.md` explains it.
+//! `lbsim` with a custom policy: two choices with memory. See `docs/custom-policy.md`.
+//!
+//! Run it with `cargo run --release --example my_policy -- run herd --set policy=memory`.
 
 use lbsim_cli::policy::*;
 
 settings! {
+    /// Settings of the `memory` policy.
     pub struct MemoryConfig {
-        /// Servers drawn at random for each request. More: better with fresh views, herds with stale ones.
+        /// Number of servers drawn for each request. More samples balance better if load data is
+        /// fresh, but cause herding if it is stale.
         "samples" => samples: u32 = 2, count(2..=100).of("servers");
-        /// How long a server comes last after an error. Longer: fewer errors, and fewer servers in use.
+        /// How long a server is ranked last after it returns an error.
         "avoid" => avoid_ns: Nanos = SECOND, TIME;
     }
 }
 
 impl Parameters for MemoryConfig {
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let avoided_until_ns = vec![0; fleet.servers as usize];
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let avoided_until_ns = vec![0; context.servers as usize];
         boxed(Memory {
             config: self.clone(),
             runner_up: None,
@@ -23,10 +26,13 @@ impl Parameters for MemoryConfig {
     }
 }
 
+/// The state of the policy at one load balancer.
 #[derive(Debug)]
 struct Memory {
     config: MemoryConfig,
+    /// The second-best server of the previous selection.
     runner_up: Option<u32>,
+    /// For each server, when its penalty for an error ends.
     avoided_until_ns: Vec<Nanos>,
 }
 
@@ -39,7 +45,7 @@ impl Policy for Memory {
             (0..self.config.samples).filter_map(|_| candidates.draw_eligible(false, stream));
         let mut servers: Vec<u32> = drawn.chain(remembered).collect();
         let is_avoided = |server: u32| candidates.at_ns() < self.avoided_until_ns[server as usize];
-        // Equal loads stay in the order of the draws.
+        // The sort is stable, so the server drawn first wins a tie.
         servers.sort_by_key(|&server| (is_avoided(server), candidates.load(server)));
         let best = *servers.first()?;
         self.runner_up = servers.into_iter().find(|&server| server != best);

@@ -1,13 +1,13 @@
-//! When requests arrive at each node.
+//! Arrival processes: when requests reach each node (load balancer).
 //!
-//! Each node draws its share of the fleet's arrivals from its own stream, so nodes can run on
-//! different threads. A random split of a Poisson process gives independent Poisson processes
-//! (Kingman, "Poisson Processes", 1993, section 5.1), also where the rate changes with time; so each
-//! node draws a process with its share of the rate.
+//! Each node draws its share of the fleet's arrivals from its own random stream, so nodes can run
+//! on different threads. This is exact because randomly splitting a Poisson process gives
+//! independent Poisson processes, even if the rate varies over time (Kingman, "Poisson Processes",
+//! 1993, section 5.1).
 //!
-//! Times have a fraction inside (`Clock`) and are rounded **down** to whole ns only when they are
-//! handed out: no rounding error accumulates, and a request arrives before an integer moment
-//! exactly if its real time does.
+//! Arrival times keep a fractional part internally (`Clock`) and are rounded **down** to whole
+//! nanoseconds only when they are returned. Rounding errors therefore do not accumulate, and a
+//! request arrives before a whole nanosecond exactly if its unrounded time does.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,59 +23,61 @@ use crate::document::kinds::{POSITIVE_TIME, REQUEST_RATE, TIME, Table, at_least}
 use crate::document::settings::settings;
 
 settings! {
-    /// An arrival process of the whole fleet. Rates are in requests a second, above 0.
+    /// The arrival process of the whole fleet. Rates are positive and in requests per second.
     pub enum Arrivals {
         /// Independent exponential interarrival times.
         "poisson" => Poisson {
-            /// Mean arrivals, with exponential gaps. Higher: more load.
+            /// Mean arrival rate. The times between arrivals are exponentially distributed.
             "rate" => rate: f64 = 1.0, REQUEST_RATE, "required";
         };
-        /// Equal interarrival times; nodes take turns.
+        /// Equal interarrival times, with requests assigned to nodes in turn.
         "constant" => Constant {
-            /// Arrivals with equal gaps; nodes take turns. Higher: more load.
+            /// Arrival rate. Requests are evenly spaced and go to the load balancers in turn.
             "rate" => rate: f64 = 1.0, REQUEST_RATE, "required";
         };
-        /// Poisson at one rate, but for one burst.
+        /// Poisson arrivals at a constant rate, except for one burst.
         "burst" => Burst {
-            /// Mean arrivals outside the burst, with exponential gaps. Higher: more load.
+            /// Mean rate of Poisson arrivals before and after the burst.
             "rate" => rate: f64 = 1.0, REQUEST_RATE, "required";
-            /// Mean arrivals inside it. Higher: a worse burst.
+            /// Mean arrival rate during the burst.
             "peak" => peak: f64 = 1.0, REQUEST_RATE, "required";
-            /// Its beginning.
+            /// Start time of the burst.
             "at" => at_ns: Nanos = 5 * SECOND, TIME, "required";
-            /// Its length. Longer: a worse burst.
+            /// Duration of the burst.
             "for" => for_ns: Nanos = SECOND, POSITIVE_TIME, "required";
         };
-        /// Poisson whose rate goes linearly from one value to another, then stays.
+        /// Poisson arrivals whose rate changes linearly and then stays constant.
         "ramp" => Ramp {
-            /// Rate at time 0. Higher: more load.
+            /// Mean arrival rate at time 0.
             "from" => from: f64 = 1.0, REQUEST_RATE, "required";
-            /// Rate at the end of the ramp and after. Higher: more load.
+            /// Mean arrival rate at the end of the ramp and afterward.
             "to" => to: f64 = 1.0, REQUEST_RATE, "required";
-            /// Length of the ramp. Longer: gentler.
+            /// Duration of the ramp.
             "over" => over_ns: Nanos = 10 * SECOND, POSITIVE_TIME, "required";
         };
-        /// Poisson whose rate is `mean * (1 + amplitude * sin(2 pi t / period))`.
+        /// Poisson arrivals with the rate `mean * (1 + amplitude * sin(2 pi t / period))`.
         "diurnal" => Diurnal {
-            /// Mean rate over a period. Higher: more load.
+            /// Mean arrival rate over one period.
             "mean" => mean: f64 = 1.0, REQUEST_RATE, "required";
-            /// Swing of the rate, relative to its mean. Higher: higher peaks, deeper nights.
+            /// Amplitude of the sinusoidal rate, as a fraction of the mean.
             "amplitude" => amplitude: f64 = 0.5, at_least(0.0).to(1.0), "required";
-            /// Length of one day. Shorter: faster changes.
+            /// Duration of one cycle (a simulated day).
             "period" => period_ns: Nanos = 10 * SECOND, POSITIVE_TIME, "required";
         };
-        /// Recorded arrivals, read from a file while the run goes on; nodes take turns.
+        /// Recorded arrivals, streamed from a file during the run and assigned to the load
+        /// balancers in turn.
         "trace" => Trace(trace: TraceConfig = TraceConfig::default(), Table);
-        /// None: all requests come from clients that wait for their responses.
+        /// No open-loop arrivals. All requests come from clients that wait for their responses.
         "" => Nothing;
     }
 }
 
-/// The arrivals of one node.
+/// Generates the arrival times at one node.
 #[derive(Clone, Debug)]
 pub struct ArrivalProcess(Process);
 
 #[derive(Clone, Debug)]
+/// Poisson arrivals at a constant rate, the common case.
 enum Process {
     Poisson {
         mean_gap_ns: f64,
@@ -83,6 +85,7 @@ enum Process {
         stream: Stream,
         clock: Clock,
     },
+    /// Poisson arrivals whose rate, or whose share for this node, varies over time.
     Varying {
         rate: Rate,
         exponential: Exponential,
@@ -93,16 +96,17 @@ enum Process {
     },
     Constant {
         fleet_rate: f64,
+        /// The fleet-wide number of the next arrival to consider.
         next: u64,
         split: Split,
         node: u32,
     },
-    /// Another process with its next arrival, and further ones.
-    With(Box<(ArrivalProcess, Nanos)>, VecDeque<Nanos>),
+    /// Another process and its next arrival time, merged with a sorted list of extra arrivals.
+    Merged(Box<(ArrivalProcess, Nanos)>, VecDeque<Nanos>),
     Never,
 }
 
-/// How the rate of a Poisson process changes with time. Rates in arrivals a ns.
+/// How the rate of a Poisson process changes over time. Rates are in arrivals per nanosecond.
 #[derive(Clone, Debug)]
 enum Rate {
     Burst {
@@ -124,7 +128,7 @@ enum Rate {
 }
 
 impl ArrivalProcess {
-    /// The share of `node` in the fleet's arrivals.
+    /// Creates the process for `node`'s share of the fleet's arrivals.
     pub fn new(
         arrivals: &Arrivals,
         split: &Split,
@@ -147,7 +151,7 @@ impl ArrivalProcess {
                     node,
                 });
             }
-            // A rate that never changes; the share may.
+            // The fleet's rate is constant, but this node's share of it may change.
             Arrivals::Poisson { rate } if !split.is_even() => Rate::Ramp {
                 from: per_ns(rate),
                 to: per_ns(rate),
@@ -201,22 +205,22 @@ impl ArrivalProcess {
         })
     }
 
-    /// With further arrivals at these moments.
+    /// Returns this process with extra arrivals at the given times.
     #[must_use]
-    pub fn with(mut self, mut moments: Vec<Nanos>) -> Self {
-        if moments.is_empty() {
+    pub fn with(mut self, mut times_ns: Vec<Nanos>) -> Self {
+        if times_ns.is_empty() {
             return self;
         }
-        moments.sort_unstable();
+        times_ns.sort_unstable();
         let next_ns = self.next_ns();
-        Self(Process::With(Box::new((self, next_ns)), moments.into()))
+        Self(Process::Merged(Box::new((self, next_ns)), times_ns.into()))
     }
 
-    /// When this node's next request arrives [ns since the start of the run]; [`Nanos::MAX`] once
-    /// there are no more. Recorded arrivals come from a [`TraceSource`], not from here.
+    /// Returns the time of this node's next arrival, or [`Nanos::MAX`] if there are no more.
+    /// Recorded arrivals come from a [`TraceSource`] instead.
     #[inline]
     pub fn next_ns(&mut self) -> Nanos {
-        // The usual process comes first and inline; the others share one call.
+        // Inline only the common case; the other processes share one call.
         if let Process::Poisson {
             mean_gap_ns,
             exponential,
@@ -230,14 +234,14 @@ impl ArrivalProcess {
         self.next_other_ns()
     }
 
-    /// Hands every arrival before `limit_ns` to `each`; `next_ns` is the first. Returns the first
-    /// one that is left. Copies of the usual process's state stay in registers.
+    /// Calls `on_arrival` for each arrival before `limit_ns`, starting with `next_ns`. Returns the
+    /// first arrival that was not consumed.
     #[inline]
     pub fn take_before(
         &mut self,
         mut next_ns: Nanos,
         limit_ns: Nanos,
-        mut each: impl FnMut(Nanos),
+        mut on_arrival: impl FnMut(Nanos),
     ) -> Nanos {
         if let Process::Poisson {
             mean_gap_ns,
@@ -246,16 +250,17 @@ impl ArrivalProcess {
             clock,
         } = &mut self.0
         {
-            let (mut present, mut draws) = (*clock, stream.clone());
+            // Work on copies, so that the state stays in registers.
+            let (mut local_clock, mut local_stream) = (*clock, stream.clone());
             while next_ns < limit_ns {
-                each(next_ns);
-                present.advance(*mean_gap_ns * exponential.draw(&mut draws));
-                next_ns = present.whole_ns();
+                on_arrival(next_ns);
+                local_clock.advance(*mean_gap_ns * exponential.draw(&mut local_stream));
+                next_ns = local_clock.whole_ns();
             }
-            (*clock, *stream) = (present, draws);
+            (*clock, *stream) = (local_clock, local_stream);
         } else {
             while next_ns < limit_ns {
-                each(next_ns);
+                on_arrival(next_ns);
                 next_ns = self.next_other_ns();
             }
         }
@@ -264,8 +269,9 @@ impl ArrivalProcess {
 
     fn next_other_ns(&mut self) -> Nanos {
         match &mut self.0 {
-            Process::Poisson { .. } => unreachable!("drawn inline"),
-            // The fleet's arrival `j` is at `(j + 1) / rate`: adding gaps would add up their errors.
+            Process::Poisson { .. } => unreachable!("the callers handle this case inline"),
+            // Compute the fleet's arrival `j` as `(j + 1) / rate`. Summing gaps would accumulate
+            // rounding errors.
             Process::Constant {
                 fleet_rate,
                 next,
@@ -294,31 +300,31 @@ impl ArrivalProcess {
                 split,
                 node,
             } => loop {
-                rate.spend(exponential.draw(stream), clock);
+                rate.advance_by_expected(exponential.draw(stream), clock);
                 let at_ns = clock.whole_ns();
                 let Some(part) = split.part_of_peak(*node, at_ns) else {
                     return Nanos::MAX;
                 };
                 let is_kept = part >= 1.0 || at_ns == Nanos::MAX || unit(stream.next_u64()) < part;
-                if rate.keeps(*clock, stream) && is_kept {
+                if rate.accepts(*clock, stream) && is_kept {
                     return at_ns;
                 }
             },
-            Process::With(own, moments) => {
-                let (process, next_ns) = &mut **own;
-                let further_ns = moments.pop_front_if(|at_ns| *at_ns < *next_ns);
-                further_ns.unwrap_or_else(|| std::mem::replace(next_ns, process.next_ns()))
+            Process::Merged(inner, extra_ns) => {
+                let (process, next_ns) = &mut **inner;
+                let earlier_ns = extra_ns.pop_front_if(|at_ns| *at_ns < *next_ns);
+                earlier_ns.unwrap_or_else(|| std::mem::replace(next_ns, process.next_ns()))
             }
             Process::Never => Nanos::MAX,
         }
     }
 }
 
-/// A moment in steps of 2^-16 ns, as a whole number.
+/// A point in time as a fixed-point number with 16 fractional bits of a nanosecond.
 ///
-/// As an `f64` it would lose its fraction within days, and each addition would wait for the
-/// conversion of the one before (3 ns of 14 an arrival, measured). Gaps are rounded to the nearest
-/// step, which biases the mean of an exponential gap `m` by `2^-32 ns^2 / 12 m`: nothing.
+/// An `f64` would lose the fraction within days of simulated time, and each addition would wait for
+/// the previous conversion (measured: 3 ns of 14 ns per arrival). Gaps are rounded to the nearest
+/// step, which biases the mean `m` of exponential gaps by a negligible `2^-32 ns^2 / (12 m)`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Clock(u128);
 
@@ -330,7 +336,7 @@ impl Clock {
         Self((whole_ns as u128) << Self::FRACTION_BITS)
     }
 
-    /// Stops at [`Nanos::MAX`].
+    /// Returns the time rounded down to whole nanoseconds, saturating at [`Nanos::MAX`].
     #[inline]
     fn whole_ns(self) -> Nanos {
         let whole_ns = self.0 >> Self::FRACTION_BITS;
@@ -345,17 +351,18 @@ impl Clock {
     fn advance(&mut self, gap_ns: f64) {
         let steps = gap_ns * Self::STEPS;
         match rounded(steps) {
-            Some(steps) => self.0 += u128::from(steps), // Cheaper; gaps below 19 hours.
+            // This cheaper conversion covers gaps below 19 hours.
+            Some(steps) => self.0 += u128::from(steps),
             None => self.0 = self.0.saturating_add((steps + 0.5) as u128),
         }
     }
 
-    /// Time until `moment`, which is not past [ns].
+    /// Returns the nanoseconds until `moment`, which must not be in the past.
     fn until(self, moment: Nanos) -> f64 {
         Self(Self::at(moment).0 - self.0).after(0)
     }
 
-    /// Time since `moment`, which is not to come [ns].
+    /// Returns the nanoseconds since `moment`, which must not be in the future.
     fn after(self, moment: Nanos) -> f64 {
         let fraction = (self.0 % Self::at(1).0) as u32;
         (self.whole_ns() - moment) as f64 + f64::from(fraction) / Self::STEPS
@@ -363,9 +370,10 @@ impl Clock {
 }
 
 impl Rate {
-    /// Moves `clock` on until the integral of the rate has grown by `expected`. With exponential
-    /// `expected` that is the next arrival: a Poisson process is a unit one in stretched time.
-    fn spend(&mut self, mut expected: f64, clock: &mut Clock) {
+    /// Advances `clock` until the integral of the rate has grown by `expected`. If `expected` is
+    /// exponential with mean 1, this yields the next arrival, because any Poisson process is a
+    /// unit-rate process in rescaled time.
+    fn advance_by_expected(&mut self, mut expected: f64, clock: &mut Clock) {
         match self {
             Self::Burst {
                 rate,
@@ -375,11 +383,11 @@ impl Rate {
             } => {
                 for (rate, until_ns) in [(*rate, *at_ns), (*peak, *end_ns)] {
                     if clock.whole_ns() < until_ns {
-                        let left = rate * clock.until(until_ns);
-                        if expected < left {
+                        let remaining = rate * clock.until(until_ns);
+                        if expected < remaining {
                             return clock.advance(expected / rate);
                         }
-                        expected -= left;
+                        expected -= remaining;
                         *clock = Clock::at(until_ns);
                     }
                 }
@@ -387,16 +395,17 @@ impl Rate {
             }
             Self::Ramp { from, to, over_ns } => {
                 if clock.whole_ns() < *over_ns {
-                    let left_ns = clock.until(*over_ns);
+                    let remaining_ns = clock.until(*over_ns);
                     let slope = (*to - *from) / *over_ns as f64;
-                    let rate = *to - slope * left_ns;
-                    let left = 0.5 * (rate + *to) * left_ns;
-                    if expected < left {
-                        // Solves rate x + slope x^2 / 2 = expected in the form that does not cancel.
+                    let rate = *to - slope * remaining_ns;
+                    let remaining = 0.5 * (rate + *to) * remaining_ns;
+                    if expected < remaining {
+                        // Solve `rate x + slope x^2 / 2 = expected` in a form that avoids
+                        // cancellation.
                         let root = (rate * rate + 2.0 * slope * expected).max(0.0).sqrt();
                         return clock.advance(2.0 * expected / (rate + root));
                     }
-                    expected -= left;
+                    expected -= remaining;
                     *clock = Clock::at(*over_ns);
                 }
                 clock.advance(expected / *to);
@@ -405,9 +414,9 @@ impl Rate {
         }
     }
 
-    /// Thinning (Lewis and Shedler 1979): `spend` takes the peak rate of a day, and an arrival is kept
-    /// with probability rate / peak rate.
-    fn keeps(&self, clock: Clock, stream: &mut Stream) -> bool {
+    /// Returns whether to keep a candidate arrival. Diurnal arrivals are generated at the peak rate
+    /// and kept with probability `rate / peak rate` (thinning; Lewis and Shedler 1979).
+    fn accepts(&self, clock: Clock, stream: &mut Stream) -> bool {
         let Self::Diurnal {
             amplitude,
             period_ns,
@@ -424,8 +433,8 @@ impl Rate {
 }
 
 impl Arrivals {
-    /// Expected arrivals a second in `[0, duration)`. For a trace the stated rate; NaN where none
-    /// is stated, since only reading the file would tell. `duration` is above 0.
+    /// Returns the mean arrival rate per second over `[0, duration_ns)`, which must not be empty.
+    /// For a trace, returns the rate that the scenario states, or NaN if it states none.
     pub fn mean_rate(&self, duration_ns: Nanos) -> f64 {
         let duration = duration_ns as f64;
         match *self {
@@ -458,8 +467,8 @@ impl Arrivals {
         }
     }
 
-    /// The highest rate that is expected in `[0, duration)`, and when, in words. `None` if the rate stays the same, and
-    /// for a trace.
+    /// Returns the highest expected rate in `[0, duration_ns)`, and a phrase that says when it
+    /// occurs. Returns `None` for a constant rate or a trace.
     pub fn peak(&self, duration_ns: Nanos) -> Option<(f64, String)> {
         let time = |from_ns: Nanos, to_ns: Nanos| {
             let [from, to] = [from_ns, to_ns].map(|ns| show(ns.min(duration_ns)));
@@ -512,25 +521,27 @@ impl Arrivals {
 /// One recorded request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TraceRecord {
-    /// When it arrives [ns since the start of the run].
+    /// The arrival time, from the start of the run.
     pub at_ns: Nanos,
-    /// Its service time at speed 1 [ns]; `None`: drawn from the server's distribution.
+    /// The service time at speed 1, or `None` to draw it from the server's distribution.
     pub service_ns: Option<Nanos>,
-    /// A hash of its key, for policies that route by key.
+    /// A hash of the request's key, for policies that route by key.
     pub key: Option<u64>,
-    /// Its number in [`TraceSource::prompts`].
+    /// The index of the request's prompt in [`TraceSource::prompts`].
     pub prompt: Option<u32>,
 }
 
-/// Recorded requests, read during the run: a trace may be larger than memory.
+/// A stream of recorded requests. It is read during the run, because a trace may not fit into
+/// memory.
 pub trait TraceSource: Send + Sync {
-    /// The next record, in order of time; `None` at the end.
+    /// Returns the next record in time order, or `None` at the end.
     ///
     /// # Errors
-    /// Returns a message for the user, with file and line, where the trace cannot be read on.
+    ///
+    /// Returns a message for the user, with the file and line, if reading cannot continue.
     fn next(&mut self) -> Result<Option<TraceRecord>, String>;
 
-    /// What its requests ask a language model: servers and load balancers look it up.
+    /// Returns the LLM prompts that the records refer to. The default is empty.
     fn prompts(&self) -> Arc<[RecordedPrompt]> {
         Arc::default()
     }
@@ -564,7 +575,7 @@ mod tests {
         all
     }
 
-    /// Expected arrivals of the fleet in `[0, t)`.
+    /// Returns the expected number of arrivals at the fleet in `[0, t)`.
     fn integrated(arrivals: &Arrivals, t: Nanos) -> f64 {
         if t == 0 {
             0.0
@@ -573,9 +584,9 @@ mod tests {
         }
     }
 
-    /// Goal: `times` are a Poisson process with the given integrated rate. Method: in time
-    /// stretched by it the gaps are exponential with mean 1, and counts in windows have the
-    /// dispersion of Poisson counts. All bounds near 1e-6.
+    /// Asserts that `times` form a Poisson process with the given integrated rate. In rescaled time
+    /// the gaps must be exponential with mean 1, and counts per window must have Poisson
+    /// dispersion. Each bound has a false alarm probability of about 1e-6.
     fn assert_poisson(times: &[Nanos], until_ns: Nanos, integrated: impl Fn(Nanos) -> f64) {
         let stretched: Vec<f64> = std::iter::once(0.0)
             .chain(times.iter().map(|&at| integrated(at)))
@@ -597,7 +608,7 @@ mod tests {
                 (inside - expected).powi(2) / expected
             })
             .sum();
-        // Chi-square of 100 degrees, but for a share of 1e-6.
+        // A chi-square with 100 degrees of freedom leaves this range with probability 1e-6.
         assert!(
             (45.0..185.0).contains(&dispersion),
             "dispersion {dispersion}"
@@ -643,7 +654,7 @@ mod tests {
         }
     }
 
-    /// Of the expected arrivals in each tenth of a second, those at the peak are the most.
+    /// Compares the peak with the expected arrivals in each tenth of a second.
     #[test]
     fn no_moment_is_busier_than_the_peak() {
         let burst = |rate, peak, at| {
@@ -676,7 +687,7 @@ mod tests {
             (day(16), "at 4 s"),
             (day(200), "at 20 s"),
         ] {
-            let (peak, found) = arrivals.peak(20 * SECOND).expect("it changes");
+            let (peak, actual) = arrivals.peak(20 * SECOND).expect("it changes");
             let moments = (0..=200).map(|tenth| integrated(&arrivals, tenth * SECOND / 10));
             let moments: Vec<f64> = moments.collect();
             let rates = moments.windows(2).map(|pair| 10.0 * (pair[1] - pair[0]));
@@ -685,12 +696,12 @@ mod tests {
                 (0.99..1.000_001).contains(&(busiest / peak)),
                 "{arrivals:?}: {busiest} {peak}"
             );
-            assert_eq!(found, when, "{arrivals:?}");
+            assert_eq!(actual, when, "{arrivals:?}");
         }
         assert_eq!(burst(100.0, 300.0, 20).peak(20 * SECOND), None);
     }
 
-    /// A gap here is 2.5 ns: rounding each gap to whole ns would bias the rate by percents.
+    /// The mean gap is 2.5 ns, so rounding each gap would bias the rate by several percent.
     #[test]
     fn rounding_to_ns_does_not_bias_a_high_rate() {
         let arrivals = Arrivals::Poisson { rate: 4e8 };
@@ -713,7 +724,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_processes_end_at_the_end_of_time() {
+    fn very_low_rates_saturate_at_the_maximum_time() {
         let never = 1e-300;
         for arrivals in [
             Arrivals::Poisson { rate: never },

@@ -8,95 +8,111 @@ use crate::document::kinds::{Brief, POSITIVE_TIME, TIME, Table, Within, above, a
 use crate::document::settings::settings;
 
 settings! {
-    /// A distribution of service times at speed 1. All times in ns, as `f64` because distributions have real parameters.
+    /// A distribution of service times on a server of speed 1. Times are in nanoseconds, as `f64`
+    /// because the parameters are real numbers.
     pub enum ServiceDistribution {
-        /// Always the same.
+        /// Every request takes the same time.
         "constant" => Constant {
-            /// Mean service time at speed 1. Higher: less capacity, more latency.
+            /// Service time of every request on a server of speed 1.
             "mean" => mean_ns: f64 = 10e6, POSITIVE_TIME, "required";
         };
-        /// Memoryless.
+        /// An exponential distribution.
         "exponential" => Exponential {
-            /// Mean service time at speed 1. Higher: less capacity, more latency.
+            /// Mean service time on a server of speed 1.
             "mean" => mean_ns: f64 = 10e6, POSITIVE_TIME, "required";
         };
-        /// Uniform on `[low, high]`.
+        /// A uniform distribution between `min` and `max`.
         "uniform" => Uniform {
-            /// Shortest service time. Higher: less capacity.
+            /// Shortest service time.
             "min" => low_ns: f64 = 5e6, Within("0 to max", TIME), "required";
-            /// Longest service time. Higher: less capacity, more spread.
+            /// Longest service time.
             "max" => high_ns: f64 = 15e6, Within("above 0, at least min", POSITIVE_TIME), "required";
         };
-        /// Sum of `shape` exponentials.
+        /// The sum of `shape` exponential phases.
         "erlang" => Erlang {
-            /// Mean service time at speed 1. Higher: less capacity, more latency.
+            /// Mean service time on a server of speed 1.
             "mean" => mean_ns: f64 = 10e6, POSITIVE_TIME, "required";
-            /// Number of exponential phases. Higher: less spread; cv = 1 / sqrt(shape).
+            /// Number of exponential phases. The coefficient of variation is 1 / sqrt(shape).
             "shape" => shape: u32 = 4, count(1..=1000).of("phases"), "required";
         };
-        /// Two-phase hyperexponential with balanced means.
+        /// A mixture of two exponential distributions that contribute equally to the mean.
         "hyperexponential" => Hyperexponential {
-            /// Mean service time at speed 1. Higher: less capacity, more latency.
+            /// Mean service time on a server of speed 1.
             "mean" => mean_ns: f64 = 10e6, POSITIVE_TIME, "required";
-            /// Coefficient of variation. Higher: longer tail.
+            /// Coefficient of variation (standard deviation / mean). A higher value gives a longer
+            /// tail.
             "cv" => cv: f64 = 2.0, at_least(1.0).to(1000.0), "required";
         };
-        /// Log-normal.
+        /// A log-normal distribution.
         "lognormal" => Lognormal {
+            /// The mean and coefficient of variation, which a file can also give as median and
+            /// standard deviation.
             moments: Moments = Moments::default(), mean_and_cv;
         };
-        /// Two percentiles: a log-normal distribution through both, whose mean sets the capacity. Higher: less
-        /// capacity.
+        /// A log-normal distribution fitted to two values, such as p50 and p99. Its mean determines
+        /// the server's throughput.
         "quantiles" => Quantiles(
             percentiles: Percentiles = Percentiles { p50_ns: Some(42e6), p99_ns: Some(300e6), ..Percentiles::default() },
             Brief("time", "two of mean, p50, p90, p95, p99, p999", Table), "none"
         );
-        /// Pareto cut at `high`.
+        /// A Pareto distribution that is truncated at `max`.
         "bounded_pareto" => BoundedPareto {
-            /// Shortest service time. Higher: less capacity.
+            /// Shortest service time.
             "min" => low_ns: f64 = 1e6, Within("above 0, to max", POSITIVE_TIME), "required";
-            /// Longest service time. Higher: longer tail.
+            /// Longest service time.
             "max" => high_ns: f64 = 1e9, Within("above min", POSITIVE_TIME), "required";
-            /// Tail exponent. Lower: heavier tail.
+            /// Tail exponent. A lower value gives a heavier tail.
             "alpha" => alpha: f64 = 1.5, above(0.0).to(100.0), "required";
         };
-        /// Piecewise linear between measured quantiles: `(probability, ns)`.
+        /// A distribution that interpolates linearly between pairs of probability and nanoseconds.
         "empirical" => Empirical {
-            /// Columns probability (0 to 1) and value_ms (_ns, _us, _s): measured quantiles, piecewise linear. Its mean
-            /// sets the capacity.
+            /// CSV file of measured quantiles, which are interpolated linearly. Columns:
+            /// `probability` (0 to 1) and `value_ms` (or `value_ns`, `value_us`, `value_s`).
             "file" => quantiles: Vec<(f64, f64)> = vec![(0.0, 1e6), (1.0, 1e6)], Quantiles, "required";
         };
         => Self::check;
     }
 
-    /// A distribution of one-way delays. Its minimum is above 0: it bounds the engine's window.
+    /// A distribution of one-way network delays. The minimum must be positive because it limits the
+    /// length of the engine's ticks.
+    //
+    // `NetworkConfig` adapts the key descriptions to other links by replacing phrases in them, such
+    // as "node to server". Keep those phrases in sync.
     pub enum DelayDistribution {
-        /// Always the same.
+        /// Every message takes the same time.
         "constant" => Constant {
-            /// The delay, node to server. Higher: longer ticks, and views are older.
+            /// One-way delay, node to server. A higher value means longer ticks, and views are
+            /// older.
             "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above 0", TIME), "required: constant 500us";
         };
-        /// `min` plus a uniform part, up to `max`.
+        /// A uniform distribution between `min` and `max`.
         "uniform" => Uniform {
-            /// Smallest delay, node to server. Higher: longer ticks, faster runs.
+            /// Minimum one-way delay, node to server. A higher value allows longer ticks, which
+            /// makes the simulation run faster.
             "min" => min_ns: Nanos = 400 * MICROSECOND, Within("above 0", TIME), "required";
-            /// Largest delay, node to server. Higher: latency grows and views are older.
+            /// Maximum one-way delay, node to server. With a higher value, latency grows and views
+            /// are older.
             "max" => max_ns: Nanos = 600 * MICROSECOND, Within("at least min", TIME), "required";
         };
-        /// `min` plus an exponential part.
+        /// `min` plus an exponentially distributed time.
         "exponential" => Exponential {
-            /// Mean of the whole delay, node to server. Higher: latency grows and views are older.
+            /// Mean one-way delay, node to server, including `min`. With a higher value, latency
+            /// grows and views are older.
             "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above min", TIME), "required";
-            /// Smallest delay; the rest is exponential, node to server. Higher: longer ticks, faster runs.
+            /// Minimum one-way delay, node to server; the rest is exponential. A higher value
+            /// allows longer ticks, which makes the simulation run faster.
             "min" => min_ns: Nanos = 100 * MICROSECOND, Within("above 0", TIME), "required";
         };
-        /// `min` plus a log-normal part.
+        /// `min` plus a log-normally distributed time.
         "lognormal" => Lognormal {
-            /// Mean of the whole delay, node to server. Higher: latency grows and views are older.
+            /// Mean one-way delay, node to server, including `min`. With a higher value, latency
+            /// grows and views are older.
             "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above min", TIME), "required";
-            /// Coefficient of variation of the part above min, node to server. Higher: more reordering.
+            /// Coefficient of variation of the delay above `min`, node to server. A higher value
+            /// reorders more messages.
             "cv" => cv: f64 = 0.5, above(0.0).to(1000.0), "required";
-            /// Smallest delay; the rest is log-normal, node to server. Higher: longer ticks, faster runs.
+            /// Minimum one-way delay, node to server; the rest is log-normal. A higher value allows
+            /// longer ticks, which makes the simulation run faster.
             "min" => min_ns: Nanos = 100 * MICROSECOND, Within("above 0", TIME), "required";
         };
         => Self::check;
@@ -104,7 +120,7 @@ settings! {
 }
 
 impl ServiceDistribution {
-    /// Mean service time at speed 1 [ns].
+    /// Returns the mean service time at speed 1.
     pub fn mean_ns(&self) -> f64 {
         match self {
             Self::Constant { mean_ns }
@@ -125,7 +141,7 @@ impl ServiceDistribution {
         }
     }
 
-    /// The sampler, with everything computed that does not depend on the request.
+    /// Returns a sampler, with all constants precomputed.
     pub fn sampler(&self) -> ServiceSampler {
         let service = match *self {
             Self::Constant { mean_ns } => Service::Constant { mean_ns },
@@ -148,8 +164,8 @@ impl ServiceDistribution {
                     means_ns,
                 }
             }
-            Self::Lognormal { moments } => Service::Lognormal(LognormalPart::new(moments)),
-            Self::Quantiles(stated) => Service::Lognormal(LognormalPart::new(stated.moments())),
+            Self::Lognormal { moments } => Service::Lognormal(LognormalSampler::new(moments)),
+            Self::Quantiles(stated) => Service::Lognormal(LognormalSampler::new(stated.moments())),
             Self::BoundedPareto {
                 low_ns,
                 high_ns,
@@ -172,7 +188,7 @@ impl ServiceDistribution {
     }
 }
 
-/// Turns a request's demand bits into a service time.
+/// Converts a request's *demand*, the 64 random bits that it is created with, into a service time.
 #[derive(Clone, Debug)]
 pub struct ServiceSampler {
     service: Service,
@@ -199,7 +215,7 @@ enum Service {
         short_share: f64,
         means_ns: [f64; 2],
     },
-    Lognormal(LognormalPart),
+    Lognormal(LognormalSampler),
     BoundedPareto {
         low_ns: f64,
         high_ns: f64,
@@ -210,24 +226,24 @@ enum Service {
 }
 
 impl ServiceSampler {
-    /// The service time at speed 1 that `demand` selects [ns]. Above 0.
+    /// Returns the positive service time at speed 1 for `demand`.
     ///
-    /// A function of the bits alone: a request takes the same work wherever and whenever it is
-    /// served, so policies are compared on the same work. Time is O(1), for Erlang O(shape), for
-    /// empirical distributions O(log quantiles).
+    /// The result depends only on these bits, so a request needs the same work wherever and
+    /// whenever it is served, and policies are compared on identical work. O(1), except O(shape)
+    /// for Erlang and O(log quantiles) for empirical distributions.
     #[inline]
     pub fn sample_ns(&self, demand: u64) -> f64 {
-        // The usual distribution comes first and inline; the others share one call.
+        // Inline only the common case; the other distributions share one call.
         if let Service::Exponential { mean_ns } = self.service {
-            return mean_ns * self.exponential.sample(demand, &mut further_bits(demand));
+            return mean_ns * self.exponential.sample(demand, &mut extra_bits(demand));
         }
         self.sample_other_ns(demand)
     }
 
     fn sample_other_ns(&self, demand: u64) -> f64 {
-        let mut more = further_bits(demand);
+        let mut more = extra_bits(demand);
         match &self.service {
-            Service::Exponential { .. } => unreachable!("sampled inline"),
+            Service::Exponential { .. } => unreachable!("`sample_ns` handles this case inline"),
             Service::Constant { mean_ns } => *mean_ns,
             Service::Uniform { low_ns, width_ns } => low_ns + width_ns * unit(demand),
             Service::Erlang {
@@ -264,16 +280,17 @@ impl ServiceSampler {
                     .partition_point(|&(p, _)| p < at)
                     .clamp(1, quantiles.len() - 1);
                 let ((p0, low), (p1, high)) = (quantiles[upper - 1], quantiles[upper]);
-                // A flat start at 0 would be work of no length, which no server can do.
+                // The lowest quantile may be 0, but a service time must be positive.
                 (low + (high - low) * (at - p0) / (p1 - p0)).max(f64::MIN_POSITIVE)
             }
         }
     }
 }
 
-/// Bits for the distributions that need more than the 64 of the demand: `SplitMix64` seeded with them.
+/// Returns a `SplitMix64` generator seeded with `demand`, for distributions that need more than 64
+/// random bits.
 #[inline]
-fn further_bits(demand: u64) -> impl FnMut() -> u64 {
+fn extra_bits(demand: u64) -> impl FnMut() -> u64 {
     let mut state = demand;
     move || {
         let bits = mix(state);
@@ -282,16 +299,17 @@ fn further_bits(demand: u64) -> impl FnMut() -> u64 {
     }
 }
 
-/// A log-normal distribution.
+/// Samples a log-normal distribution.
 #[derive(Clone, Copy, Debug)]
-struct LognormalPart {
-    /// Mean and standard deviation of the logarithm.
+struct LognormalSampler {
+    /// Mean of the logarithm.
     mu: f64,
+    /// Standard deviation of the logarithm.
     sigma: f64,
     normal: Normal,
 }
 
-impl LognormalPart {
+impl LognormalSampler {
     fn new(Moments { mean_ns, cv }: Moments) -> Self {
         let variance = libm::log1p(cv * cv);
         let mu = libm::log(mean_ns) - 0.5 * variance;
@@ -308,11 +326,11 @@ impl LognormalPart {
     }
 }
 
-/// `E[X^m]` of the Pareto distribution cut at `high`.
+/// Returns the moment `E[X^m]` of a Pareto distribution that is truncated at `high`.
 ///
-/// With `r = low / high` the density integrates to `low^m phi(alpha - m) / phi(alpha)`, where
-/// `phi(k)` is the integral of `t^(k - 1)` from `r` to 1. So written nothing cancels near
-/// `alpha = m`, where the textbook formula divides 0 by 0.
+/// With `r = low / high`, the moment is `low^m phi(alpha - m) / phi(alpha)`, where `phi(k)` is the
+/// integral of `t^(k - 1)` from `r` to 1. This form avoids cancellation near `alpha = m`, where the
+/// textbook formula divides 0 by 0.
 fn pareto_moment(low: f64, high: f64, alpha: f64, m: f64) -> f64 {
     if low >= high {
         return libm::pow(low, m);
@@ -328,7 +346,8 @@ fn pareto_moment(low: f64, high: f64, alpha: f64, m: f64) -> f64 {
     libm::pow(low, m) * phi(alpha - m) / phi(alpha)
 }
 
-/// The pieces of an empirical distribution: probability, smallest and largest value of each.
+/// Returns the probability, lowest value and highest value of each linear piece of an empirical
+/// distribution.
 fn pieces(quantiles: &[(f64, f64)]) -> impl Iterator<Item = (f64, f64, f64)> {
     quantiles
         .windows(2)
@@ -336,7 +355,7 @@ fn pieces(quantiles: &[(f64, f64)]) -> impl Iterator<Item = (f64, f64, f64)> {
 }
 
 impl DelayDistribution {
-    /// No delay is shorter [ns].
+    /// Returns the minimum delay.
     pub const fn min_ns(&self) -> Nanos {
         match *self {
             Self::Constant { mean_ns } => mean_ns,
@@ -346,7 +365,7 @@ impl DelayDistribution {
         }
     }
 
-    /// Mean delay [ns].
+    /// Returns the mean delay.
     pub fn mean_ns(&self) -> f64 {
         match *self {
             Self::Uniform { min_ns, max_ns } => f64::midpoint(min_ns as f64, max_ns as f64),
@@ -356,7 +375,7 @@ impl DelayDistribution {
         }
     }
 
-    /// The sampler, with everything computed that does not depend on the message.
+    /// Returns a sampler, with all constants precomputed.
     pub fn sampler(&self) -> DelaySampler {
         DelaySampler(match *self {
             Self::Constant { mean_ns } => Delay::Constant(mean_ns),
@@ -366,10 +385,10 @@ impl DelayDistribution {
                 choices: u128::from(max_ns - min_ns) + 1,
             },
             Self::Exponential { mean_ns, min_ns } => {
-                let above_mean_ns = (mean_ns - min_ns) as f64;
+                let mean_excess_ns = (mean_ns - min_ns) as f64;
                 Delay::Exponential {
                     min_ns,
-                    above_mean_ns,
+                    mean_excess_ns,
                     exponential: Exponential::default(),
                 }
             }
@@ -384,7 +403,7 @@ impl DelayDistribution {
                 };
                 Delay::Lognormal {
                     min_ns,
-                    above: LognormalPart::new(above),
+                    above: LognormalSampler::new(above),
                 }
             }
         })
@@ -404,40 +423,40 @@ enum Delay {
     },
     Exponential {
         min_ns: Nanos,
-        above_mean_ns: f64,
+        mean_excess_ns: f64,
         exponential: Exponential,
     },
     Lognormal {
         min_ns: Nanos,
-        above: LognormalPart,
+        above: LognormalSampler,
     },
-    /// Inside a zone, and between zones.
+    /// The samplers for links within a zone and for links between zones, in that order.
     ByZone(Box<[DelaySampler; 2]>),
 }
 
 impl DelaySampler {
-    /// With another distribution for links between zones.
+    /// Returns a sampler that uses `between` for links between zones, and `self` otherwise.
     #[must_use]
     pub fn by_zone(self, between: Self) -> Self {
         Self(Delay::ByZone(Box::new([self, between])))
     }
 
-    /// [`Self::sample_ns`] of a link that may cross zones.
-    pub fn sample_link_ns(&self, crosses: bool, stream: &mut Stream) -> Nanos {
+    /// Draws the delay of a message on a link that may cross zones.
+    pub fn sample_link_ns(&self, crosses_zones: bool, stream: &mut Stream) -> Nanos {
         match &self.0 {
-            Delay::ByZone(links) => links[usize::from(crosses)].draw_ns(stream),
+            Delay::ByZone(links) => links[usize::from(crosses_zones)].draw_ns(stream),
             _ => self.sample_ns(stream),
         }
     }
 
-    /// The delay of the next message [ns]: at least the distribution's minimum, at most 2^62. A
-    /// constant delay draws nothing.
+    /// Draws the delay of a message within a zone. It is at least the distribution's minimum and at
+    /// most 2^62 ns. A constant delay consumes no random numbers.
     #[inline]
     pub fn sample_ns(&self, stream: &mut Stream) -> Nanos {
         self.constant_ns().unwrap_or_else(|| self.draw_ns(stream))
     }
 
-    /// The delay, where it is always the same [ns].
+    /// Returns the delay if it is the same for every message.
     #[inline]
     pub const fn constant_ns(&self) -> Option<Nanos> {
         match self.0 {
@@ -449,15 +468,15 @@ impl DelaySampler {
     fn draw_ns(&self, stream: &mut Stream) -> Nanos {
         match &self.0 {
             Delay::Constant(ns) => *ns,
-            // Multiply and shift: whole ns, each equally likely to within choices / 2^64.
+            // Multiply and shift. The relative bias is at most `choices / 2^64`.
             Delay::Uniform { min_ns, choices } => {
                 min_ns + ((u128::from(stream.next_u64()) * choices) >> 64) as Nanos
             }
             Delay::Exponential {
                 min_ns,
-                above_mean_ns,
+                mean_excess_ns,
                 exponential,
-            } => nanos_after(*min_ns, above_mean_ns * exponential.draw(stream)),
+            } => nanos_after(*min_ns, mean_excess_ns * exponential.draw(stream)),
             Delay::Lognormal { min_ns, above } => {
                 let bits = stream.next_u64();
                 nanos_after(*min_ns, above.sample(bits, &mut || stream.next_u64()))
@@ -467,8 +486,8 @@ impl DelaySampler {
     }
 }
 
-/// `min` plus a real time rounded to the nearest ns. Cut at 2^62 ns (146 years), so that adding a
-/// delay to a moment cannot overflow whatever a wild log-normal tail yields.
+/// Returns `min_ns` plus `above_ns` rounded to the nearest nanosecond. The result is capped at 2^62
+/// ns (146 years), so that even an extreme log-normal sample cannot overflow a timestamp.
 #[inline]
 fn nanos_after(min_ns: Nanos, above_ns: f64) -> Nanos {
     min_ns
@@ -483,11 +502,11 @@ mod tests {
     use crate::model::distribution::*;
 
     impl ServiceDistribution {
-        /// Coefficient of variation: standard deviation over mean.
+        /// Returns the coefficient of variation: the standard deviation divided by the mean.
         fn cv(&self) -> f64 {
             let from_square = |square: f64| {
                 let mean = self.mean_ns();
-                // Rounding may leave a constant distribution slightly below 0.
+                // Rounding may make the variance of a constant distribution slightly negative.
                 (square / (mean * mean) - 1.0).max(0.0).sqrt()
             };
             match self {
@@ -516,17 +535,17 @@ mod tests {
 
     const SAMPLES: usize = 400_000;
 
-    /// Mean, variance and distribution function are those of the definition, which each test writes
-    /// down in another way than the sampler does.
+    /// Asserts that samples have this mean, coefficient of variation and distribution function.
+    /// Each test derives these independently of the sampler.
     fn check(distribution: &ServiceDistribution, mean_ns: f64, cv: f64, cdf: impl Fn(f64) -> f64) {
-        let (found_ns, found_cv) = (distribution.mean_ns(), distribution.cv());
+        let (actual_ns, actual_cv) = (distribution.mean_ns(), distribution.cv());
         assert!(
-            (found_ns / mean_ns - 1.0).abs() < 1e-12,
-            "{distribution:?}: mean {found_ns}"
+            (actual_ns / mean_ns - 1.0).abs() < 1e-12,
+            "{distribution:?}: mean {actual_ns}"
         );
         assert!(
-            (found_cv - cv).abs() < 1e-9,
-            "{distribution:?}: cv {found_cv}"
+            (actual_cv - cv).abs() < 1e-9,
+            "{distribution:?}: cv {actual_cv}"
         );
         let service = distribution.sampler();
         let mut stream = stream(21, 0, Purpose::Demand, 0);
@@ -545,7 +564,7 @@ mod tests {
     }
 
     #[test]
-    fn services_follow_their_laws() {
+    fn service_times_follow_their_distributions() {
         let mean_ns = 1e7;
         check(
             &ServiceDistribution::Exponential { mean_ns },
@@ -565,7 +584,8 @@ mod tests {
                 mean_ns,
                 cv,
                 |x| {
-                    // Fewer than `shape` Poisson events by then.
+                    // The survival function is the probability of fewer than `shape` Poisson
+                    // events.
                     let events = x / mean_ns * f64::from(shape);
                     let mut term = libm::exp(-events);
                     let mut fewer = 0.0;
@@ -598,9 +618,9 @@ mod tests {
         }
     }
 
-    /// The moments of the definition come from a numeric integral over `log x` here.
+    /// The expected moments come from numerical integration over `log x`.
     #[test]
-    fn bounded_pareto_service_follows_its_law() {
+    fn bounded_pareto_samples_follow_the_distribution() {
         let (low_ns, high_ns) = (1e6, 1e9);
         for alpha in [0.7, 1.0, 1.0 + 1e-9, 1.5, 2.0, 3.0] {
             let distribution = ServiceDistribution::BoundedPareto {
@@ -625,13 +645,13 @@ mod tests {
     }
 
     #[test]
-    fn empirical_service_follows_its_law() {
+    fn empirical_samples_follow_the_distribution() {
         let quantiles = vec![(0.0, 1e6), (0.5, 2e6), (0.99, 1e7), (1.0, 1e8)];
         let distribution = ServiceDistribution::Empirical {
             quantiles: quantiles.clone(),
         };
         let mean: f64 = 0.5 * 1.5e6 + 0.49 * 6e6 + 0.01 * 5.5e7;
-        // Variance of a mixture of uniforms: that inside the pieces plus that between them.
+        // The variance of a mixture is the variance within its pieces plus that between them.
         let inside = 0.5 * 1e12 / 12.0 + 0.49 * 64e12 / 12.0 + 0.01 * 9e7 * 9e7 / 12.0;
         let between = 0.5 * (1.5e6 - mean).powi(2)
             + 0.49 * (6e6 - mean).powi(2)
@@ -667,7 +687,7 @@ mod tests {
         let expected = SAMPLES as f64 / 10.0;
         for value in 10..=19 {
             let count = delays.iter().filter(|&&ns| ns == value).count() as f64;
-            // 1e-7 for each of 10 cells.
+            // Each of the 10 values has a false alarm probability of 1e-7.
             assert!(
                 (count - expected).abs() < 5.33 * (0.9 * expected).sqrt(),
                 "{value}: {count}"
@@ -676,7 +696,7 @@ mod tests {
     }
 
     #[test]
-    fn exponential_and_lognormal_delays_follow_their_laws() {
+    fn exponential_and_lognormal_delays_follow_their_distributions() {
         let (mean_ns, min_ns) = (800_000, 500_000);
         let above = |distribution: &DelayDistribution| -> Vec<f64> {
             delays(distribution)
@@ -703,7 +723,7 @@ mod tests {
     }
 
     #[test]
-    fn wild_delays_stay_within_the_clock() {
+    fn delays_are_rounded_and_capped() {
         assert_eq!(nanos_after(5, f64::INFINITY), 1 << 62);
         assert_eq!(nanos_after(5, 0.4), 5);
         assert_eq!(nanos_after(5, 0.6), 6);

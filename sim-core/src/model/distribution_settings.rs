@@ -1,15 +1,17 @@
-//! How files state distributions, where that is more than their parameters.
+//! Parsing and validation of distributions that a scenario specifies indirectly: by percentiles, by
+//! median and standard deviation, or by a file of quantiles.
 
 use super::distribution::{DelayDistribution, ServiceDistribution};
 use crate::document::prelude::*;
 use crate::document::units::DURATION_NS_MAX;
 
-/// Column suffixes of an empirical distribution's value and their lengths [ns].
+/// The suffixes that the value column of a quantile file may have, and each unit in nanoseconds.
 const VALUE_UNITS: [(&str, f64); 4] = [("_ns", 1.0), ("_us", 1e3), ("_ms", 1e6), ("_s", 1e9)];
 
 impl DelayDistribution {
+    /// Validates that the minimum delay is positive and consistent with the other parameters.
     pub(super) fn check(&self, checker: &mut Checker) {
-        let (least, (key, ns), word) = match *self {
+        let (lower, (key, ns), relation) = match *self {
             Self::Constant { mean_ns } => (("mean", mean_ns), ("mean", mean_ns), "at least"),
             Self::Uniform { min_ns, max_ns } => (("min", min_ns), ("max", max_ns), "at least"),
             Self::Exponential { mean_ns, min_ns }
@@ -23,17 +25,18 @@ impl DelayDistribution {
                  nodes run independently of each other",
             )
             .allowed("1ns or more; the larger, the faster the run")
-            .help(format!("write {} = \"10us\", say", least.0));
-            checker.check(least.1 > 0, least.0, &[], message);
-            let message = ErrorMessage::new(format!("must be {word} `{}`", least.0))
-                .allowed(format!("{word} {}", format_duration(least.1)));
-            let is_ordered = ns > least.1 || (ns == least.1 && word == "at least");
-            checker.check(is_ordered, key, &[least.0], message);
+            .help(format!("write {} = \"10us\", say", lower.0));
+            checker.check(lower.1 > 0, lower.0, &[], message);
+            let message = ErrorMessage::new(format!("must be {relation} `{}`", lower.0))
+                .allowed(format!("{relation} {}", format_duration(lower.1)));
+            let is_ordered = ns > lower.1 || (ns == lower.1 && relation == "at least");
+            checker.check(is_ordered, key, &[lower.0], message);
         });
     }
 }
 
 impl ServiceDistribution {
+    /// Validates that `min` and `max` are in order.
     pub(super) fn check(&self, checker: &mut Checker) {
         let (is_ordered, word) = match *self {
             Self::Uniform { low_ns, high_ns } => (low_ns <= high_ns, "uniform"),
@@ -54,17 +57,19 @@ impl ServiceDistribution {
 }
 
 settings! {
-    /// Of a log-normal distribution.
+    /// The parameters of a log-normal distribution.
     #[derive(Copy)]
     pub struct Moments {
-        /// Mean service time at speed 1. Higher: less capacity, more latency.
+        /// Mean service time on a server of speed 1. Use it with `cv`.
         "mean" => mean_ns: f64 = 10e6, POSITIVE_TIME, "required";
-        /// Coefficient of variation; with mean. Higher: longer tail.
+        /// Coefficient of variation (standard deviation / mean). A higher value gives a longer
+        /// tail.
         "cv" => cv: f64 = 1.0, above(0.0).to(1000.0), "required";
     }
 }
 
-/// Keys of a log-normal distribution: mean and cv, or median and sd.
+/// Reads, writes or lists the keys of a log-normal distribution: either `mean` and `cv`, or
+/// `median` and `sd`.
 pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut Keys<'_, '_, '_>) {
     if let Keys::Read(reader, section) = keys
         && ["median", "sd"]
@@ -87,9 +92,10 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut Keys<'_, '_, '_>) {
     if let Keys::List(..) = keys {
         let (median_ns, sd_ns) = (&mut 0.0, &mut 0.0);
         rows! { keys;
-            /// Median, with sd: instead of mean and cv. Higher: less capacity.
+            /// Median service time. Use `median` and `sd` as an alternative to `mean` and `cv`.
             "median" => median_ns = 0.0, POSITIVE_TIME, "none";
-            /// Standard deviation, with median. Higher: longer tail, higher mean.
+            /// Standard deviation of the service time. Use it with `median`; a higher value also
+            /// raises the mean.
             "sd" => sd_ns = 0.0, POSITIVE_TIME, "none";
         }
     }
@@ -104,21 +110,27 @@ fn positive_ns(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> 
 }
 
 settings! {
-    /// Mean and percentiles of a log-normal distribution; two of them determine it.
+    /// The mean and percentiles of a log-normal distribution. Exactly two must be given.
     #[derive(Copy)]
     pub struct Percentiles {
+        /// The mean.
         "mean" => mean_ns: Option<f64> = None, optional(POSITIVE_TIME);
+        /// The median.
         "p50" => p50_ns: Option<f64> = None, optional(POSITIVE_TIME);
+        /// The 90th percentile.
         "p90" => p90_ns: Option<f64> = None, optional(POSITIVE_TIME);
+        /// The 95th percentile.
         "p95" => p95_ns: Option<f64> = None, optional(POSITIVE_TIME);
+        /// The 99th percentile.
         "p99" => p99_ns: Option<f64> = None, optional(POSITIVE_TIME);
+        /// The 99.9th percentile.
         "p999" => p999_ns: Option<f64> = None, optional(POSITIVE_TIME);
         => Self::check;
     }
 }
 
 impl Percentiles {
-    /// The percentiles that are given [ns], each with the same percentile of the standard normal distribution.
+    /// Returns the z-score and the value in nanoseconds of each percentile that is given.
     fn given(&self) -> Vec<(f64, f64)> {
         let all = [
             (0.0, self.p50_ns),
@@ -132,10 +144,11 @@ impl Percentiles {
             .collect()
     }
 
-    /// Of the distribution with these two; NaN unless there are two that fit.
+    /// Returns the moments of the fitted distribution. They are NaN unless exactly two values are
+    /// given and a log-normal distribution has both.
     pub(super) fn moments(&self) -> Moments {
         let (mean_ns, sigma) = match (self.mean_ns, &self.given()[..]) {
-            // ln(p / mean) = sigma z - sigma^2 / 2. Of two solutions the one with the shorter tail.
+            // Solve `ln(p / mean) = sigma z - sigma^2 / 2`, taking the root with the shorter tail.
             (Some(mean_ns), [(normal, ns)]) => {
                 let above = libm::log(ns / mean_ns);
                 let root = (normal * normal - 2.0 * above).sqrt();
@@ -174,10 +187,11 @@ impl Percentiles {
     }
 }
 
-/// With `w = exp(sigma^2)`: mean = median sqrt(w) and sd^2 = median^2 w (w - 1), a quadratic in w.
+/// Converts a median and standard deviation to moments. With `w = exp(sigma^2)`, `mean = median
+/// sqrt(w)` and `sd^2 = median^2 w (w - 1)`, which is a quadratic in `w`.
 fn from_median(median_ns: f64, sd_ns: f64) -> Moments {
     let r2 = (sd_ns / median_ns) * (sd_ns / median_ns);
-    // w - 1 in a form that does not cancel for a small spread.
+    // This form avoids cancellation if the spread is small.
     let w_minus_1 = 2.0 * r2 / (1.0 + (1.0 + 4.0 * r2).sqrt());
     Moments {
         mean_ns: median_ns * (1.0 + w_minus_1).sqrt(),
@@ -185,7 +199,8 @@ fn from_median(median_ns: f64, sd_ns: f64) -> Moments {
     }
 }
 
-/// Measured quantiles: `(probability, ns)` from a CSV file. A text of several lines is the content of such a file.
+/// The value kind for measured quantiles, as pairs of probability and nanoseconds. The value is the
+/// name of a CSV file or, if it has several lines, the CSV text itself.
 pub(crate) struct Quantiles;
 
 impl Kind<Vec<(f64, f64)>> for Quantiles {
@@ -224,9 +239,9 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
 
     fn check(&self, quantiles: &mut Vec<(f64, f64)>, checker: &mut Checker) {
         let ends = |q: Option<&(f64, f64)>, p: f64| q.is_some_and(|q| (q.0 - p).abs() < 1e-12);
-        let is_whole = ends(quantiles.first(), 0.0) && ends(quantiles.last(), 1.0);
+        let spans_0_to_1 = ends(quantiles.first(), 0.0) && ends(quantiles.last(), 1.0);
         checker.check(
-            is_whole,
+            spans_0_to_1,
             "",
             &[],
             ErrorMessage::new("its probabilities must run from 0 to 1"),
@@ -244,10 +259,10 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
             quantiles: quantiles.clone(),
         }
         .mean_ns();
-        let fine = quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
+        let is_valid = quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
         let message =
             ErrorMessage::new("its values must be service times: not negative, not all 0");
-        checker.check(fine, "", &[], message);
+        checker.check(is_valid, "", &[], message);
     }
 
     fn allowed(&self) -> (&'static str, String) {
@@ -255,7 +270,8 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
     }
 }
 
-/// Parses `probability,value_ms` lines. Whether they increase is the business of the validation.
+/// Parses a CSV text with a `probability` column and a value column. Monotonicity is validated
+/// separately.
 fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
     let mut lines = csv
         .lines()
@@ -303,10 +319,10 @@ mod tests {
         let sigma = libm::log1p(cv * cv).sqrt();
         let median_ns = mean_ns * libm::exp(-0.5 * sigma * sigma);
         assert!((median_ns / 42e6 - 1.0).abs() < 1e-12, "{median_ns}");
-        // 1 % of a normal distribution is above this.
+        // 2.326 is the z-score of the 99th percentile.
         let p99_ns = median_ns * libm::exp(2.326_347_874 * sigma);
         assert!((p99_ns / 300e6 - 1.0).abs() < 1e-9, "{p99_ns}");
-        // The same distribution by its mean and either of them.
+        // The mean and either percentile must give the same distribution.
         let stated = Percentiles {
             mean_ns: Some(mean_ns),
             ..given

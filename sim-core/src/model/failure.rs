@@ -1,19 +1,20 @@
-//! How an attempt fails. Retries, ejections and metrics tell these kinds apart.
+//! The kinds of failed attempts, which retries, outlier detection and metrics distinguish.
 
 use super::result::Outcome;
 use crate::document::settings::settings;
 use crate::messages::Status;
 
 settings! {
+    /// The way in which an attempt failed.
     #[derive(Copy, Eq)]
     pub enum FailureKind {
-        /// The server was down: the connection was refused, and nothing was sent.
+        /// The connection was refused because the server was down. Nothing was sent.
         "refused" => Refused;
-        /// The server crashed with the request inside.
+        /// The server crashed while it held the request.
         "lost" => Lost;
-        /// The answer was an error.
+        /// The server returned an error.
         "failed" => Failed;
-        /// No answer came in time.
+        /// No response arrived in time.
         "timed_out" => TimedOut;
         /// The server rejected the request because it was full.
         "full" => Full;
@@ -21,9 +22,10 @@ settings! {
 }
 
 impl FailureKind {
+    /// Number of variants.
     pub const COUNT: usize = Self::WORDS.len();
 
-    /// `None`: the attempt succeeded.
+    /// Returns the kind of failure that a status represents, or `None` for success.
     pub const fn of(status: Status) -> Option<Self> {
         match status {
             Status::Ok => None,
@@ -35,7 +37,7 @@ impl FailureKind {
         }
     }
 
-    /// Of a request whose last attempt fails so.
+    /// Returns the outcome of a request whose last attempt failed in this way.
     pub const fn outcome(self) -> Outcome {
         match self {
             Self::Refused => Outcome::Refused,

@@ -1,4 +1,14 @@
-//! What keys have in common: two prompts with the same beginning, two pages of one table.
+//! The cacheable parts of a request, such as a system prompt that many LLM requests share.
+//!
+//! A request consists of a sequence of parts, from the most widely shared to the most specific.
+//! Each part has an ID and a size, and caches store parts. To keep requests small, the sequence is
+//! not stored. [`KeyParts`] derives it from the request's 64-bit *demand*:
+//!
+//! | Bits          | Meaning                                                                     |
+//! |---------------|-----------------------------------------------------------------------------|
+//! | upper 32      | the key; the highest values instead identify request kinds, counting down   |
+//! | lower 32      | random bits, or the index of a [`RecordedPrompt`] if a trace has prompts    |
+//! | lowest 11     | in a conversation, the number of earlier messages (questions and responses) |
 
 use std::sync::Arc;
 
@@ -8,28 +18,32 @@ use crate::base::rng::mix;
 use crate::document::prelude::*;
 
 settings! {
-    /// What requests ask for.
+    /// The distribution and structure of request keys.
     pub struct KeysConfig {
+        /// How often each key is requested.
         popularity: Popularity = Popularity::Uniform { count: 10_000 };
-        /// What servers must remember for a request, from the general to the special; one thing of size 1 if there are none.
+        /// The cacheable parts of each key, from the most widely shared to the most specific.
+        /// Without parts, each key is one item of size 1.
         "parts" => parts: Vec<KeyPart> = Vec::new(), Tables;
         => Self::check;
     }
 
+    /// One cacheable part of every key.
     #[derive(Copy, Eq)]
     pub struct KeyPart {
-        /// How much of `servers.N.memory.size` it takes. Higher: servers remember less.
+        /// Size of the part, in the units of `servers.N.memory.size`.
         "size" => size: u32 = 1, whole(1..), "required";
-        /// So many neighbouring keys have it in common. Higher: servers remember more.
+        /// Number of consecutive keys that share this part.
         "shared_by" => shared_by: u64 = 1, Within("1 or more", whole(1..).of("keys"));
     }
 }
 
-/// The most popular of many keys then gets 38 % of the requests.
+/// The Zipf exponent of the hot-key variant. With many keys, the top one gets 38% of the requests.
 const HOT_EXPONENT: f64 = 1.5;
 
 impl KeysConfig {
-    /// The same keys, and one gets four in ten requests: as a file has it. `None`: one gets all.
+    /// Returns these settings in TOML syntax, changed so that one hot key gets about 40% of the
+    /// requests. Returns `None` if there is only one key.
     pub fn hot(&self) -> Option<String> {
         let popularity = Popularity::Zipf {
             count: self.popularity.count(),
@@ -43,80 +57,85 @@ impl KeysConfig {
         (self.popularity.count() > 1).then(|| written.to_string())
     }
 
-    /// Of all parts of a key.
+    /// Returns the total size of the parts of one key.
     pub fn size(&self) -> u64 {
         self.parts.iter().map(|part| u64::from(part.size)).sum()
     }
 
-    /// What servers must remember for a key, its share of common parts included.
+    /// Returns the cache space per key, with each shared part divided among the keys that share it.
     pub fn size_mean(&self) -> f64 {
-        let own = |part: &KeyPart| f64::from(part.size) / part.shared_by as f64;
+        let size_per_key = |part: &KeyPart| f64::from(part.size) / part.shared_by as f64;
         if self.parts.is_empty() {
             1.0
         } else {
-            self.parts.iter().map(own).sum()
+            self.parts.iter().map(size_per_key).sum()
         }
     }
 
     fn check(&self, checker: &mut Checker) {
-        let fine = self.parts.len() <= PARTS_MAX;
+        let is_valid = self.parts.len() <= MAX_PARTS;
         checker.check(
-            fine,
+            is_valid,
             "parts",
             &[],
             ErrorMessage::new("are too many").allowed("up to 64"),
         );
         let message = ErrorMessage::new("are found only from the first on")
             .help("write those first that more keys share (shared_by)");
-        let fine = self
+        let is_valid = self
             .parts
-            .is_sorted_by(|one, next| one.shared_by >= next.shared_by);
-        checker.check(fine, "parts", &[], message);
+            .is_sorted_by(|part, next| part.shared_by >= next.shared_by);
+        checker.check(is_valid, "parts", &[], message);
     }
 }
 
-const PARTS_MAX: usize = 64;
+const MAX_PARTS: usize = 64;
 
-/// Demand bits of a question in a conversation have its key, the conversation, and how many questions and answers came
-/// before: in these bits.
-const SAID: u64 = (1 << 11) - 1;
+/// The bits of a demand that count the earlier messages of its conversation.
+const HISTORY_MASK: u64 = (1 << 11) - 1;
 
-/// What a request of a trace asks a language model.
+/// The prompt of one LLM request in a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordedPrompt {
-    /// Of the prompt and of its answer.
+    /// The number of prompt tokens and of output tokens, in that order.
     pub tokens: [u32; 2],
-    /// Names of its parts of [`BLOCK`] tokens, the last one being the rest: prompts with the same beginning have the same.
-    /// Without any, nothing is known of what prompts have in common.
+    /// The IDs of the prompt's blocks of [`BLOCK_TOKENS`] tokens; the last block may be shorter.
+    /// Prompts with a common prefix have the same leading IDs. Empty if the trace does not say what
+    /// prompts share.
     pub blocks: Box<[u64]>,
 }
 
+/// Number of tokens in a block of a [`RecordedPrompt`], as in Mooncake's traces.
 pub const BLOCK: u32 = 512;
 
-/// As [`crate::config::RequestKind`], where servers count tokens.
+/// The LLM-specific properties of a [`crate::config::RequestKind`].
 #[derive(Clone, Debug)]
 pub struct PromptKind {
+    /// Samplers of the prompt length and the output length in tokens, in that order.
     pub lengths: [ServiceSampler; 2],
+    /// The scheduling priority of requests of this kind.
     pub priority: u32,
 }
 
-/// What requests ask for, by their demand bits: the upper half is the key, the lower one the number of a recorded prompt. The highest keys
-/// stand for the kinds of requests.
+/// Decodes a request's demand into its cacheable parts, token counts and kind. The module
+/// documentation describes the encoding.
 #[derive(Clone, Debug)]
 pub struct KeyParts {
-    /// Of every key, the general ones first.
+    /// The parts that every key has, most widely shared first.
     common: Vec<KeyPart>,
-    /// Lengths of prompts and answers, where servers count tokens.
+    /// Samplers of the prompt length and the output length, if the servers are LLM servers.
     lengths: Option<[ServiceSampler; 2]>,
-    /// Sessions are conversations.
+    /// Whether sessions are conversations, in which each prompt includes the earlier messages.
     has_history: bool,
     /// The prompts of a trace.
     pub recorded: Arc<[RecordedPrompt]>,
+    /// The request kinds of the scenario, besides the default kind.
     pub kinds: Vec<PromptKind>,
 }
 
 impl KeyParts {
-    /// Without parts a key takes 1. Prompts have tokens of their own besides.
+    /// Creates the decoder. If there are neither configured parts nor token lengths, each key is
+    /// one part of size 1.
     pub fn new(
         config: Option<&KeysConfig>,
         lengths: Option<[ServiceSampler; 2]>,
@@ -138,12 +157,13 @@ impl KeyParts {
         }
     }
 
-    /// `None`: a usual request.
+    /// Returns the index of the request's kind in `kinds`, or `None` for the default kind.
     pub fn kind(&self, demand: u64) -> Option<usize> {
         Some((!demand >> 32) as usize).filter(|kind| *kind < self.kinds.len())
     }
 
-    /// The demand bits of a request of this kind; after the last one come the usual requests.
+    /// Returns `demand` marked as a request of this kind. An index past the end of `kinds` means
+    /// the default kind and leaves it unchanged.
     pub const fn as_kind(&self, demand: u64, kind: usize) -> u64 {
         if kind < self.kinds.len() {
             !(kind as u64) << 32 | demand & !(!0 << 32)
@@ -152,36 +172,38 @@ impl KeyParts {
         }
     }
 
+    /// Returns the priority of the request's kind, or 0 for the default kind.
     pub fn priority(&self, demand: u64) -> u32 {
         self.kind(demand)
             .map_or(0, |kind| self.kinds[kind].priority)
     }
 
-    /// Bits that are the same for all questions of a conversation.
+    /// Returns an ID that is the same for all requests of one conversation.
     pub const fn conversation(&self, demand: u64) -> u64 {
         if self.has_history {
-            demand & !SAID
+            demand & !HISTORY_MASK
         } else {
             demand
         }
     }
 
-    /// Name and size of each part that others may have too, the general ones first.
+    /// Returns the ID and size of each cacheable part of a request, most widely shared first.
     pub fn of(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
-        let (key, is_usual) = (demand >> 32, self.kind(demand).is_none());
-        let common = if is_usual { &self.common[..] } else { &[] };
+        let (key, has_default_kind) = (demand >> 32, self.kind(demand).is_none());
+        let common = if has_default_kind { &self.common[..] } else { &[] };
         let common = common.iter().enumerate().map(move |(number, part)| {
             (((number as u64) << 32) | (key / part.shared_by), part.size)
         });
-        let others = match self.recorded(demand) {
+        let specific = match self.recorded(demand) {
             Some(prompt) => prompt.blocks.len() as u64,
-            None if self.has_history && is_usual => demand & SAID,
+            None if self.has_history && has_default_kind => demand & HISTORY_MASK,
             None => 0,
         };
-        common.chain((0..others).map(move |number| self.part(demand, number)))
+        common.chain((0..specific).map(move |number| self.part(demand, number)))
     }
 
-    /// A part of a recorded prompt, or of what was said in a conversation.
+    /// Returns the ID and size of one block of a recorded prompt, or of one earlier message of a
+    /// conversation.
     fn part(&self, demand: u64, number: u64) -> (u64, u32) {
         if let Some(RecordedPrompt {
             tokens: [prompt, _],
@@ -191,8 +213,10 @@ impl KeyParts {
             let rest = prompt.saturating_sub(number as u32 * BLOCK);
             return (blocks[number as usize], rest.min(BLOCK));
         }
-        let size = self.length(demand & !SAID | number & !1, !number.is_multiple_of(2));
-        (mix(demand & !SAID | number), size as u32)
+        // Questions have even numbers, and responses odd ones.
+        let message = if number.is_multiple_of(2) { Message::Prompt } else { Message::Output };
+        let size = self.length(demand & !HISTORY_MASK | number & !1, message);
+        (mix(demand & !HISTORY_MASK | number), size as u32)
     }
 
     fn recorded(&self, demand: u64) -> Option<&RecordedPrompt> {
@@ -201,65 +225,82 @@ impl KeyParts {
             .filter(|_| self.kind(demand).is_none())
     }
 
-    /// Of all these parts.
+    /// Returns the total size of a request's cacheable parts.
     pub fn size(&self, demand: u64) -> u64 {
         self.of(demand).map(|(_, size)| u64::from(size)).sum()
     }
 
-    /// Prompt tokens that a request has for itself, and those of its answer.
+    /// Returns the number of prompt tokens that are not in any cacheable part, and the number of
+    /// output tokens.
     pub fn tokens_of(&self, demand: u64) -> [f64; 2] {
         if let Some(RecordedPrompt {
             tokens: [prompt, output],
             blocks,
         }) = self.recorded(demand)
         {
-            let own = if blocks.is_empty() { *prompt } else { 0 };
-            return [own, *output].map(f64::from);
+            let unshared = if blocks.is_empty() { *prompt } else { 0 };
+            return [unshared, *output].map(f64::from);
         }
-        [false, true].map(|of_answer| self.length(demand, of_answer))
+        [Message::Prompt, Message::Output].map(|message| self.length(demand, message))
     }
 
-    fn length(&self, demand: u64, of_answer: bool) -> f64 {
-        let of_kind = self.kind(demand).map(|kind| &self.kinds[kind].lengths);
-        match of_kind.or(self.lengths.as_ref()) {
-            Some([_, output]) if of_answer => output.sample_ns(mix(!demand)).round().max(1.0),
+    /// Returns the sampled length in tokens of a request's prompt or output.
+    fn length(&self, demand: u64, message: Message) -> f64 {
+        let kind_lengths = self.kind(demand).map(|kind| &self.kinds[kind].lengths);
+        match kind_lengths.or(self.lengths.as_ref()) {
+            Some([_, output]) if message == Message::Output => output.sample_ns(mix(!demand)).round().max(1.0),
             Some([prompt, _]) => prompt.sample_ns(mix(demand)).round(),
             None => 0.0,
         }
     }
 
+    /// Returns whether requests have token counts, that is, whether the servers are LLM servers.
     pub const fn counts_tokens(&self) -> bool {
         self.lengths.is_some()
     }
 
-    /// What whoever has read a question remembers.
+    /// Returns the demand whose parts a server has cached after it has prefilled this request. In a
+    /// conversation, that includes the new question.
     pub fn asked(&self, demand: u64) -> u64 {
         demand + u64::from(self.has_history)
     }
 
-    /// What whoever has answered it remembers: the beginning of the next question. `None`: nothing more.
+    /// Returns the demand whose parts a server has cached after it has responded, which is the
+    /// prefix of the conversation's next request. Returns `None` outside conversations.
     pub fn answered(&self, demand: u64) -> Option<u64> {
         self.has_history.then(|| demand.wrapping_add(2))
     }
 }
 
-/// The questions of a conversation, one after the other, as demand bits whose upper half [`KeyParts`] gets in the lower one.
+/// The two messages of an LLM request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Message {
+Prompt,
+Output,
+}
+
+/// Generates the demands of a conversation's successive requests.
+///
+/// The message count is in the upper half of these values. That half is moved to the lower half
+/// when the key is added, before [`KeyParts`] decodes it.
 #[derive(Clone, Copy, Debug)]
 pub struct Conversation {
     next: u64,
 }
 
 impl Conversation {
-    /// `bits`: any. `earlier`: questions that have been answered.
-    pub const fn new(bits: u64, earlier: u64) -> Self {
+    /// Starts a conversation that is identified by `random_bits` and has already had `earlier`
+    /// requests.
+    pub const fn new(random_bits: u64, earlier: u64) -> Self {
         Self {
-            next: bits & !(SAID << 32) | ((2 * earlier) & SAID) << 32,
+            next: random_bits & !(HISTORY_MASK << 32) | ((2 * earlier) & HISTORY_MASK) << 32,
         }
     }
 
+    /// Returns the demand of the next request.
     pub const fn ask(&mut self) -> u64 {
         let question = self.next;
-        // After a thousand questions it begins anew.
+        // The count overflows after 1,024 requests, which starts a new conversation.
         self.next = question.wrapping_add(2 << 32);
         question
     }
@@ -271,9 +312,9 @@ mod tests {
     use crate::model::distribution::ServiceDistribution;
     use crate::model::memory::{Memory, MemoryLimits};
 
-    /// Five questions of 200 tokens about a document of 1000, which others know too, and answers of 300.
+    /// Five questions of 200 tokens, with responses of 300, about a cached document of 1,000.
     #[test]
-    fn a_conversation_is_read_again_wherever_it_is_new() {
+    fn each_new_server_prefills_the_whole_conversation() {
         let keys = KeysConfig {
             parts: vec![KeyPart {
                 size: 1000,
@@ -287,7 +328,7 @@ mod tests {
             size: 10_000,
             keep_ns: None,
         };
-        for (servers, [found, read]) in [(1, [10_000, 11_000]), (5, [5_000, 11_000])] {
+        for (servers, [cached, total]) in [(1, [10_000, 11_000]), (5, [5_000, 11_000])] {
             let mut memories = vec![Memory::default(); servers];
             for memory in &mut memories {
                 memory.keep(&limits, &parts, 0, 0);
@@ -301,11 +342,11 @@ mod tests {
                 memory.keep(
                     &limits,
                     &parts,
-                    parts.answered(question).expect("a beginning"),
+                    parts.answered(question).expect("sessions are conversations"),
                     0,
                 );
             }
-            assert_eq!(sums, [found, read], "{servers} servers");
+            assert_eq!(sums, [cached, total], "{servers} servers");
         }
     }
 }

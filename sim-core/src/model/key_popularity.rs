@@ -1,43 +1,50 @@
-//! How popular the keys of requests are.
+//! The distribution of request keys.
 //!
-//! A key is a number below `count`, 0 the most popular; policies that route by key hash it. Keys are
-//! drawn in constant memory and expected constant time whatever the count: by rejection-inversion
-//! (Hörmann and Derflinger, "Rejection-inversion to generate variates from monotone discrete
-//! distributions", 1996), which is exact.
+//! A key is a number below `count`, and key 0 is the most popular. Policies that route by key hash
+//! it. Zipf keys are drawn exactly, in constant memory and expected constant time for any count, by
+//! rejection-inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from
+//! monotone discrete distributions", 1996).
 
 use crate::base::rng::{Rng, Stream};
 use crate::base::ziggurat::unit;
 use crate::document::prelude::*;
 
 settings! {
-    /// How popular keys are.
+    /// The probability distribution of request keys.
     #[derive(Copy)]
     pub enum Popularity {
-        /// Key `k` of `0..count` has a share in proportion to `(k + 1)^-exponent`.
+        /// A Zipf distribution: key `k` has a probability proportional to `(k + 1)^-exponent`.
         "zipf" => Zipf {
-            /// Different things that requests are about; key 0 is the most popular. More: load by key spreads better.
+            /// Number of distinct request keys. Key 0 is the most popular.
             "count" => count: u64 = 10_000, Within("1 to 2^53", whole(1..=KEYS_MAX).of("keys")), "required";
-            /// Key k has a share in proportion to (k + 1)^-exponent. Higher: a few keys get most of the requests.
+            /// Skew of the distribution: key k has a probability proportional to (k + 1)^-exponent.
+            /// With a high value, a few keys get most of the requests.
             "exponent" => exponent: f64 = 1.0, at_least(0.0).to(10.0), "required";
         };
-        /// All keys are alike.
+        /// All keys are equally likely.
         "uniform" => Uniform {
-            /// Different things that requests are about, all alike. More: load by key spreads better.
+            /// Number of distinct request keys, all equally likely.
             "count" => count: u64 = 10_000, Within("1 to 2^53", whole(1..=KEYS_MAX).of("keys")), "required";
         };
     }
 }
 
-/// Most keys: a float counts so far without gaps.
+/// The maximum number of keys. An `f64` represents every integer up to this value.
 pub const KEYS_MAX: u64 = 1 << 53;
 
+/// Draws request keys.
 #[derive(Clone, Copy, Debug)]
 pub enum KeySampler {
-    Uniform { count: u64 },
+    /// All keys are equally likely.
+    Uniform {
+    /// Number of keys.
+    count: u64 },
+    /// Keys follow a Zipf distribution with a positive exponent.
     Zipf(Zipf),
 }
 
 impl Popularity {
+    /// Returns a sampler, with all constants precomputed.
     pub fn sampler(&self) -> KeySampler {
         match *self {
             Self::Zipf { count, exponent } if exponent > 0.0 => {
@@ -47,17 +54,19 @@ impl Popularity {
         }
     }
 
+    /// Returns the number of distinct keys.
     pub const fn count(&self) -> u64 {
         let (Self::Zipf { count, .. } | Self::Uniform { count }) = *self;
         count
     }
 
-    /// Share of the `first` most popular keys, at least 1, in all requests; of Zipf keys to some percent.
-    pub fn share_of(&self, first: f64) -> f64 {
+    /// Returns the fraction of requests that go to the `top` most popular keys, where `top` is at
+    /// least 1. For Zipf keys it is accurate to a few percent.
+    pub fn share_of(&self, top: f64) -> f64 {
         match self.sampler() {
-            KeySampler::Uniform { count } => (first / count as f64).min(1.0),
+            KeySampler::Uniform { count } => (top / count as f64).min(1.0),
             KeySampler::Zipf(zipf) => {
-                let sum = zipf.integral(first.min(zipf.count) + 0.5) - zipf.low;
+                let sum = zipf.integral(top.min(zipf.count) + 0.5) - zipf.low;
                 sum / (zipf.high - zipf.low)
             }
         }
@@ -65,10 +74,11 @@ impl Popularity {
 }
 
 impl KeySampler {
+    /// Draws a key.
     #[inline]
     pub fn draw(&self, stream: &mut Stream) -> u64 {
         match self {
-            // Multiply and shift: no key is likelier than another by more than count / 2^64.
+            // Multiply and shift. The relative bias is at most `count / 2^64`.
             Self::Uniform { count } => {
                 ((u128::from(stream.next_u64()) * u128::from(*count)) >> 64) as u64
             }
@@ -79,11 +89,10 @@ impl KeySampler {
 
 /// A Zipf distribution on `1..=count`.
 ///
-/// With `h(x) = x^-exponent` and `H` its integral from 1, a uniform point of `[H(3/2) - 1,
-/// H(count + 1/2)]` falls into the piece of a number `k`, which is as wide as `h` is over `[k - 1/2,
-/// k + 1/2]`: at least `h(k)`, because `h` is convex. The part beyond is rejected: less than one draw
-/// in five. `safe` is the distance from the right end of a piece within which nothing is rejected, so
-/// that `H` need not be computed.
+/// Let `h(x) = x^-exponent`, and let `H` be its integral from 1. A uniform point in `[H(3/2) - 1,
+/// H(count + 1/2)]` falls into the interval of some number `k`. That interval's width is the
+/// integral of `h` over `[k - 1/2, k + 1/2]`, which is at least `h(k)` because `h` is convex.
+/// Points in the excess are rejected, which affects fewer than one draw in five.
 #[derive(Clone, Copy, Debug)]
 pub struct Zipf {
     count: f64,
@@ -92,6 +101,7 @@ pub struct Zipf {
     low: f64,
     /// `H(count + 1/2)`.
     high: f64,
+    /// A candidate `x` with `k - x` at most this is always accepted, without evaluating `H`.
     safe: f64,
 }
 
@@ -121,15 +131,16 @@ impl Zipf {
         }
     }
 
+    /// Returns `h(x)`.
     fn height(&self, x: f64) -> f64 {
         libm::exp(-self.exponent * libm::log(x))
     }
 
-    /// `(x^(1 - exponent) - 1) / (1 - exponent)`, and `ln x` where that is 0 / 0.
+    /// Returns `H(x) = (x^(1 - exponent) - 1) / (1 - exponent)`, or `ln x` if the exponent is 1.
     fn integral(&self, x: f64) -> f64 {
         let log = libm::log(x);
         let power = (1.0 - self.exponent) * log;
-        // expm1(p) / p without cancelling.
+        // Compute `expm1(p) / p`, using its Taylor series near 0.
         let ratio = if power.abs() > 1e-8 {
             libm::expm1(power) / power
         } else {
@@ -138,8 +149,9 @@ impl Zipf {
         ratio * log
     }
 
+    /// Returns the `x` with `H(x) = y`.
     fn inverse(&self, y: f64) -> f64 {
-        // Rounding can lead below the least value of the integral.
+        // Clamp, because rounding can take `y` outside the range of `H`.
         let t = (y * (1.0 - self.exponent)).max(-1.0);
         let ratio = if t.abs() > 1e-8 {
             libm::log1p(t) / t
@@ -156,8 +168,8 @@ mod tests {
     use crate::base::rng::{Purpose, stream};
     use crate::model::key_popularity::*;
 
-    /// Goal: every key has its exact probability. Method: chi-square over all keys of distributions on both
-    /// sides of exponent 1, keys expected less than 10 times taken together.
+    /// Runs a chi-square test over all keys, for exponents on both sides of 1. Keys that are
+    /// expected fewer than 10 times are pooled.
     #[test]
     fn keys_have_their_exact_probabilities() {
         const DRAWS: u32 = 400_000;
@@ -180,11 +192,11 @@ mod tests {
             }
             let weight = |key: u64| libm::pow((key + 1) as f64, -exponent);
             let total: f64 = (0..count).map(weight).sum();
-            // Keys are in order of popularity: what is rare stands at the end.
+            // Keys are in order of popularity, so the rare ones are adjacent.
             let (mut chi, mut cells) = (0.0, 0_u32);
             let (mut rest, mut expected_rest) = (0.0, 0.0);
-            for (key, &found) in (0..count).zip(&seen) {
-                rest += f64::from(found);
+            for (key, &observed) in (0..count).zip(&seen) {
+                rest += f64::from(observed);
                 expected_rest += f64::from(DRAWS) * weight(key) / total;
                 if expected_rest >= 10.0 {
                     chi += (rest - expected_rest).powi(2) / expected_rest;
@@ -192,7 +204,7 @@ mod tests {
                     (rest, expected_rest) = (0.0, 0.0);
                 }
             }
-            // Fisher's approximation: this is nearly normal with variance 1.
+            // By Fisher's approximation, `z` is nearly standard normal.
             let z = (2.0 * chi).sqrt() - (2.0 * f64::from(cells.max(2)) - 3.0).sqrt();
             assert!(
                 z < Z,
@@ -240,8 +252,8 @@ mod tests {
         }
     }
 
-    /// Goal: a count that no table could hold. Method: the share of key 0 and of the first million
-    /// keys out of 2^53, against sums that Euler and Maclaurin give.
+    /// Uses 2^53 keys, more than any table could hold. Compares the shares of key 0 and of the
+    /// first million keys with Euler-Maclaurin sums.
     #[test]
     fn huge_counts_keep_their_shares() {
         const DRAWS: u32 = 200_000;
@@ -259,7 +271,7 @@ mod tests {
                 hottest += u32::from(key == 0);
                 first += u32::from(key < 1_000_000);
             }
-            // Sum of k^-s over 1..=n: the first thousand terms one by one, then the integral.
+            // Sums k^-s over 1..=n: the first thousand terms exactly, and the rest as an integral.
             let sum = |n: f64| {
                 let head: f64 = (1..=1_000)
                     .map(|k| libm::pow(f64::from(k), -exponent))
@@ -268,13 +280,13 @@ mod tests {
                 head + tail.integral(n + 0.5) - tail.integral(1_000.5)
             };
             let all = sum(KEYS_MAX as f64);
-            for (found, share) in [(hottest, 1.0 / all), (first, sum(1e6) / all)] {
+            for (observed, share) in [(hottest, 1.0 / all), (first, sum(1e6) / all)] {
                 let expected = f64::from(DRAWS) * share;
                 let spread = (expected * (1.0 - share)).sqrt();
-                let off = (f64::from(found) - expected).abs();
+                let off = (f64::from(observed) - expected).abs();
                 assert!(
                     off < 5.0 * spread + 1.0,
-                    "{exponent}: {found} for {expected}"
+                    "{exponent}: {observed} for {expected}"
                 );
             }
         }

@@ -1,36 +1,42 @@
-//! What somebody remembers of requests: parts of keys, the least recently used out first.
+//! An LRU cache of request parts ([`super::key_parts`]), such as the prefix cache of an LLM server.
+//!
+//! Servers use it as their cache, and load balancers use it to estimate what servers have cached.
 
 use super::key_parts::KeyParts;
 use crate::base::recent::Recent;
 use crate::base::time::Nanos;
 
+/// The size limit and expiry of a [`PartCache`].
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryLimits {
+    /// The maximum total size of the cached parts.
     pub size: u64,
-    /// What is older is fetched again [ns].
+    /// Time after which a cached part expires and must be fetched again.
     pub keep_ns: Option<Nanos>,
 }
 
+/// An LRU cache of request parts. Parts that requests in service use are *pinned* and are not
+/// evicted.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     parts: Recent<Part>,
-    /// Sum of the sizes.
+    /// Total size of the cached parts.
     pub used: u64,
-    /// Of those, the parts of requests in service.
+    /// Total size of the pinned parts.
     pub held: u64,
-    /// Names of parts that are gone, if somebody is to be told.
+    /// IDs of evicted parts that have yet to be reported, or `None` if evictions are not reported.
     pub forgotten: Option<Vec<u64>>,
 }
 
-/// In place of the name of a part: all of them.
-const ALL: u64 = u64::MAX;
+/// A part ID that stands for all parts in an eviction report.
+const ALL_PARTS: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug)]
 struct Part {
     size: u32,
     fetched_ns: Nanos,
-    /// Requests in service that need it: it stays as long.
-    users: u32,
+    /// Number of requests in service that use the part.
+    pins: u32,
 }
 
 impl Part {
@@ -42,106 +48,110 @@ impl Part {
 }
 
 impl Memory {
-    /// `is_told`: somebody is told what it forgets.
-    pub fn new(is_told: bool) -> Self {
+    /// Creates an empty cache. With `reports_evictions`, evicted IDs are collected in `evicted`.
+    pub fn new(reports_evictions: bool) -> Self {
         Self {
-            forgotten: is_told.then(Vec::new),
+            forgotten: reports_evictions.then(Vec::new),
             ..Self::default()
         }
     }
 
-    /// Size of what a request for this key finds here. A part counts only if all before it are there.
-    pub fn found(&self, limits: &MemoryLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) -> u64 {
-        let is_there = |name| {
+    /// Returns the size of the request's cached prefix. A part counts only if all parts before it
+    /// are cached and fresh.
+    pub fn cached(&self, limits: &MemoryLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) -> u64 {
+        let is_cached = |id| {
             self.parts
-                .get(name)
+                .get(id)
                 .is_some_and(|part| part.is_fresh(limits, at_ns))
         };
-        let found = parts.of(demand).take_while(|&(name, _)| is_there(name));
-        found.map(|(_, size)| u64::from(size)).sum()
+        let cached = parts.of(demand).take_while(|&(id, _)| is_cached(id));
+        cached.map(|(_, size)| u64::from(size)).sum()
     }
 
-    /// Remembers a key. Its most general part becomes the newest, so that special ones leave before it.
+    /// Caches all parts of a request, evicting others if necessary. The most widely shared part
+    /// becomes the most recently used, so that specific parts are evicted before it.
     pub fn keep(&mut self, limits: &MemoryLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) {
-        for (name, size) in parts.of(demand).rev() {
-            let mut new = 0;
-            let part = self.parts.renew(name, || {
-                new = u64::from(size);
+        for (id, size) in parts.of(demand).rev() {
+            let mut added = 0;
+            let part = self.parts.renew(id, || {
+                added = u64::from(size);
                 Part {
                     size,
                     fetched_ns: at_ns,
-                    users: 0,
+                    pins: 0,
                 }
             });
             if !part.is_fresh(limits, at_ns) {
                 part.fetched_ns = at_ns;
             }
-            self.used += new;
+            self.used += added;
         }
         self.shrink(limits.size);
     }
 
-    /// Forgets what nobody uses, the oldest first, until no more than `size` is left. Returns whether that is possible.
+    /// Evicts unpinned parts, least recently used first, until the total is at most `size`. Returns
+    /// `false` if pinned parts prevent that.
     pub fn shrink(&mut self, size: u64) -> bool {
         while self.used > size {
-            let mut unused = self.parts.from_oldest().filter(|(_, part)| part.users == 0);
-            let Some(oldest) = unused.next().map(|(name, _)| name) else {
+            let mut unused = self.parts.from_oldest().filter(|(_, part)| part.pins == 0);
+            let Some(oldest) = unused.next().map(|(id, _)| id) else {
                 return false;
             };
             drop(unused);
             self.forget(oldest);
             self.forgotten
                 .iter_mut()
-                .for_each(|names| names.push(oldest));
+                .for_each(|ids| ids.push(oldest));
         }
         true
     }
 
-    /// `name`: of a part that is gone.
-    pub fn forget(&mut self, name: u64) {
-        if name == ALL {
+    /// Removes the part `id` without reporting it. The ID that [`Self::reset`] reports clears the
+    /// cache.
+    pub fn forget(&mut self, id: u64) {
+        if id == ALL_PARTS {
             return self.reset();
         }
-        let Some(Part { size, users, .. }) = self.parts.remove(name) else {
+        let Some(Part { size, pins, .. }) = self.parts.remove(id) else {
             return;
         };
         self.used -= u64::from(size);
-        self.held -= if users > 0 { size.into() } else { 0 };
+        self.held -= if pins > 0 { size.into() } else { 0 };
     }
 
-    /// Forgets all at once, requests in service too.
+    /// Removes all parts, including pinned ones, and reports this as a single eviction.
     pub fn reset(&mut self) {
-        let forgotten = self.forgotten.take().map(|_| vec![ALL]);
+        let forgotten = self.forgotten.take().map(|_| vec![ALL_PARTS]);
         *self = Self {
             forgotten,
             ..Self::default()
         };
     }
 
-    /// Size of the parts of a key that no request in service needs.
+    /// Returns the total size of the request's parts that are not pinned.
     pub fn unheld(&self, parts: &KeyParts, demand: u64) -> u64 {
-        let is_held = |name| self.parts.get(name).is_some_and(|part| part.users > 0);
+        let is_pinned = |id| self.parts.get(id).is_some_and(|part| part.pins > 0);
         parts
             .of(demand)
-            .filter(|&(name, _)| !is_held(name))
+            .filter(|&(id, _)| !is_pinned(id))
             .map(|(_, size)| u64::from(size))
             .sum()
     }
 
-    /// A request in service begins or ends to need a key that is remembered.
+    /// Pins (`begins`) or unpins the cached parts of a request.
     pub fn hold(&mut self, parts: &KeyParts, demand: u64, begins: bool) {
-        for (name, _) in parts.of(demand) {
-            let Some(part) = self.parts.get_mut(name) else {
+        for (id, _) in parts.of(demand) {
+            let Some(part) = self.parts.get_mut(id) else {
                 continue;
             };
-            let was_held = part.users > 0;
-            // Of a prompt that is larger than the memory, only a part was there when it began.
-            part.users = if begins {
-                part.users + 1
+            let was_pinned = part.pins > 0;
+            // Saturate, because a prompt larger than the cache was only partly pinned.
+            part.pins = if begins {
+                part.pins + 1
             } else {
-                part.users.saturating_sub(1)
+                part.pins.saturating_sub(1)
             };
-            match (was_held, part.users > 0) {
+            match (was_pinned, part.pins > 0) {
                 (false, true) => self.held += u64::from(part.size),
                 (true, false) => self.held -= u64::from(part.size),
                 _ => {}

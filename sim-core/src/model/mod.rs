@@ -1,14 +1,15 @@
-//! What is random in a run (service times, delays, arrivals, request keys), hashing, and the result of a run.
+//! The stochastic models of a run (arrivals, service times, network delays and request keys), the
+//! models of caches and consistent hashing, and the raw result of a run.
 
-pub mod arrivals; // arrival processes
-pub mod distribution; // distributions of service times and delays
-pub mod distribution_settings; // how files state them
-pub mod failure; // how attempts fail
-pub mod hashing; // keys to servers: ring, Maglev's table
-pub mod key_parts; // what keys have in common
-pub mod key_popularity; // what requests are about
-pub mod memory; // what somebody remembers of requests
-pub mod result; // what a run leaves behind
+pub mod arrivals;
+pub mod distribution;
+pub mod distribution_settings;
+pub mod failure;
+pub mod hashing;
+pub mod key_parts;
+pub mod key_popularity;
+pub mod memory;
+pub mod result;
 pub mod session;
-pub mod split; // which load balancer gets a request
-pub mod trace; // recorded arrivals
+pub mod split;
+pub mod trace;

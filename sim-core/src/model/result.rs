@@ -1,7 +1,9 @@
-//! The result of one run: exact integers only, so that two runs can be compared for equality.
+//! The raw result of one run. It contains only integers, so two runs can be compared exactly.
 //!
-//! "Measured" requests arrived in the window `[warmup, duration)`, and the run goes on until they have ended, or to its
-//! limit. Where nothing else is said, a number counts the whole run. Metrics derived from them are in [`crate::report::columns`].
+//! The *measurement window* is `[warmup, duration)`, and *measured* requests are those that arrive
+//! in it. The run continues until they have all ended or it reaches its time limit. A counter
+//! covers the whole run unless its description says otherwise. [`crate::report::columns`] derives
+//! metrics from these values.
 
 use std::sync::Arc;
 
@@ -15,74 +17,86 @@ use crate::base::time::Nanos;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Outcome {
+    /// The client received a successful response.
     Ok,
-    /// The node found no eligible server.
+    /// The load balancer found no eligible server.
     Rejected,
-    /// Its last attempt found the server full.
+    /// The last attempt was rejected by a full server.
     Full,
-    /// Its last attempt found the server down.
+    /// The last attempt was refused because the server was down.
     Refused,
+    /// The request or its last attempt timed out.
     TimedOut,
+    /// The last attempt returned an error.
     Failed,
-    /// In the crash of a server or node.
+    /// The request was lost in the crash of a server or load balancer.
     Lost,
-    /// The run ended first.
+    /// The request was still in flight when the run ended.
     InFlight,
 }
 
 impl Outcome {
-    /// Whether the time from arrival to end is what a client waited for a response, or at least that. The others are
-    /// failures: often fast, and never what the client asked for.
+    /// Returns whether requests with this outcome count toward latency statistics. For them, the
+    /// time from arrival to end is the client's wait for a response, or a lower bound on it. Other
+    /// outcomes are failures, which are often fast and would flatter the latency.
     pub const fn has_latency(self) -> bool {
         matches!(self, Self::Ok | Self::TimedOut | Self::InFlight)
     }
 }
 
-/// A request as the log of its load balancer shows it.
+/// A request as it would appear in its load balancer's access log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoggedRequest {
+    /// When the request ended.
     pub end_ns: Nanos,
+    /// The load balancer that handled the request.
     pub node: u32,
+    /// When the request arrived at the load balancer.
     pub arrived_ns: Nanos,
-    /// When the answered attempt was sent [ns], and to which server; `None`: there was no good answer.
+    /// When the successful attempt was sent, and to which server. `None` if no attempt succeeded.
     pub sent: Option<(Nanos, u32)>,
+    /// How the request ended.
     pub outcome: Outcome,
+    /// The request's key.
     pub key: u64,
 }
 
-/// Requests that arrived, and how they ended.
+/// The number of requests that arrived, and of those that ended with each outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
+    /// Number of requests that arrived.
     pub arrived: u64,
-    /// Indexed by [`Outcome`].
+    /// Number of requests that ended, indexed by [`Outcome`].
     pub by_outcome: [u64; 8],
 }
 
 impl Counts {
+    /// Returns the number of requests that ended with `outcome`.
     pub const fn of(&self, outcome: Outcome) -> u64 {
         self.by_outcome[outcome as usize]
     }
 
-    /// Of the requests that ended, those without a good answer.
+    /// Returns the fraction of ended requests that did not succeed, or 0 if none has ended.
     pub fn failed_share(&self) -> f64 {
         let ended: u64 = self.by_outcome.iter().sum();
         (ended - self.of(Outcome::Ok)) as f64 / ended.max(1) as f64
     }
 
-    /// Requests with a latency.
+    /// Returns the number of requests that count toward latency ([`Outcome::has_latency`]).
     pub fn with_latency(&self) -> u64 {
         let all = [Outcome::Ok, Outcome::TimedOut, Outcome::InFlight];
         all.into_iter().map(|outcome| self.of(outcome)).sum()
     }
 
+    /// Adds the counts of `other` to these.
     pub fn add(&mut self, other: &Self) {
         self.arrived += other.arrived;
-        for (mine, theirs) in self.by_outcome.iter_mut().zip(other.by_outcome) {
-            *mine += theirs;
+        for (count, added) in self.by_outcome.iter_mut().zip(other.by_outcome) {
+            *count += added;
         }
     }
 
-    /// What has come since `earlier`, a former state of the same counts.
+    /// Returns the increase since `earlier`, a previous value of the same counts.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let mut difference = *self;
@@ -93,378 +107,440 @@ impl Counts {
         difference
     }
 
-    /// Every request that arrived ended in exactly one outcome.
+    /// Returns whether the number of outcomes equals the number of arrivals.
     pub fn is_conserved(&self) -> bool {
         self.arrived == self.by_outcome.iter().sum::<u64>()
     }
 }
 
+/// Everything that was measured in one run of one policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunResult {
+    /// The index of the policy in the scenario.
     pub policy: usize,
+    /// The number of the replication.
     pub replication: u32,
-    /// When the run ended [ns]: the first quantum after the window with no measured request in flight, or the limit.
+    /// When the run ended: at the first quantum after the measurement window with no measured
+    /// request in flight, or at the time limit.
     pub end_ns: Nanos,
+    /// Counts of all requests.
     pub total: Counts,
+    /// Counts of the measured requests.
     pub measured: Counts,
-    /// How long the clients of measured requests waited, unless the request failed ([`Outcome::has_latency`]): from the
-    /// arrival at the node to the response, to the timeout, or to the end of the run.
+    /// Latencies of the measured requests that have one ([`Outcome::has_latency`]), from arrival at
+    /// the load balancer to the response, the timeout or the end of the run.
     pub latency: LatencyTable,
-    /// Sum of those latencies [ns].
+    /// Sum of the values in `latency`.
     pub latency_sum_ns: u128,
-    /// The shortest latency of a measured request that had not ended with the run [ns]: figures from there on are lower
-    /// bounds.
+    /// The shortest latency among measured requests that were still in flight at the end.
+    /// Percentiles at or above it are only lower bounds.
     pub unfinished_ns: Option<Nanos>,
-    /// Of the same requests, where servers count tokens: time to the first token, or the latency of those without an answer.
+    /// Time to first token of the measured LLM requests that have a latency. A request without a
+    /// response contributes its latency.
     pub first_token: LatencyTable,
-    /// Of those with a good answer: mean time between two tokens.
+    /// Mean time between output tokens of each successful measured LLM request.
     pub token_gap: LatencyTable,
-    /// Tokens of their answers.
+    /// Total output tokens of the successful measured LLM requests.
     pub output_tokens: u64,
-    /// Of these answers, those that missed a goal (`workload.goals`).
+    /// Number of successful measured LLM requests that missed a goal in `workload.goals`.
     pub late: u64,
-    /// Of measured requests by kind, and then of the usual ones; empty where all are usual.
+    /// Results for each request kind, followed by the default kind. Empty if the scenario has no
+    /// request kinds.
     pub kinds: Vec<KindResult>,
-    /// Sum of the waits at servers of attempts that arrived there in the window and were completed in the run [ns].
+    /// Total queueing time at servers of the `served` attempts.
     pub wait_sum_ns: u128,
-    /// Sum of the service times of the same attempts [ns].
+    /// Total service time of the `served` attempts.
     pub service_sum_ns: u128,
-    /// Number of those attempts.
+    /// Number of attempts that reached a server in the measurement window and completed.
     pub served: u64,
-    /// Of those, the ones whose service began after they had arrived.
+    /// Number of `served` attempts that had to queue.
     pub waited: u64,
+    /// The result of each server, indexed by ID.
     pub servers: Vec<ServerResult>,
-    /// Sum of their `picks`: each row of their table needs it.
+    /// Sum of [`ServerResult::picks`], stored because each row of the server table needs it.
     pub picks: u64,
+    /// The result of each load balancer, indexed by ID.
     pub nodes: Vec<NodeResult>,
-    /// One entry a sample interval, from time 0 to `duration`; the last one may be shorter.
+    /// One entry per sample interval from time 0 to `duration`. The last interval may be shorter.
     pub series: Vec<Bin>,
-    /// Age of server states in the views, sampled in the window.
+    /// Age of the server states in the views, sampled in the measurement window.
     pub view_age: LatencyTable,
-    /// Sum over those samples of |estimated load - true load| [requests].
+    /// Sum over the view samples of the absolute error of the estimated load, in requests.
     pub view_error_sum: u64,
+    /// Number of server states sampled from the views in the measurement window.
     pub view_samples: u64,
-    /// Sum over the heartbeat intervals in the window of the share of the busiest server in all
-    /// attempts received [millionths].
+    /// The busiest server's share of all attempts in parts per million, summed over the heartbeat
+    /// intervals of the measurement window.
     pub herd_sum_ppm: u64,
-    /// Number of those intervals with at least one attempt.
+    /// Number of heartbeat intervals in the measurement window with at least one attempt.
     pub herd_intervals: u64,
+    /// How evenly the load was spread over the servers.
     pub spread: SpreadResult,
-    /// Attempts that a partition kept from their server.
+    /// Number of attempts that a network partition kept from reaching their server.
     pub cut_off: u64,
+    /// How much the views of the load balancers differed.
     pub consistency: ConsistencyResult,
+    /// How quickly membership changes spread among the load balancers.
     pub membership: MembershipResult,
-    /// Empty unless they are asked for.
+    /// Snapshots for the animation. Empty unless they were requested.
     pub frames: Vec<Frame>,
-    /// Of the fleets behind this one, in the order of the scenario. Their requests are the calls of servers.
+    /// The results of this fleet's dependencies, in scenario order. Their requests are the calls
+    /// that servers made.
     pub behind: Vec<Arc<Self>>,
 }
 
-/// As in [`RunResult`].
+/// The results for the measured requests of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KindResult {
+    /// Counts of the measured requests of this kind.
     pub measured: Counts,
+    /// Their latencies, as defined for [`RunResult::latency`].
     pub latency: LatencyTable,
+    /// Sum of the values in `latency`.
     pub latency_sum_ns: u128,
+    /// Their times to first token, as defined for [`RunResult::first_token`].
     pub first_token: LatencyTable,
 }
 
-/// How requests were spread over the servers that took new ones, from samples in the measurement window.
+/// How evenly requests were spread over the servers that accepted new ones, sampled in the
+/// measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpreadResult {
+    /// Number of samples.
     pub samples: u64,
-    /// Of those, the ones with a request at a server.
+    /// Number of samples in which any server had a request.
     pub loaded: u64,
-    /// Sum over them of the most requests at one server, over the mean of the servers [millionths].
+    /// The highest server load divided by the mean load, in parts per million, summed over the
+    /// `loaded` samples.
     pub max_over_mean_sum_ppm: u128,
-    /// Those in which a request waited at one server while another had a free slot.
+    /// Number of samples in which a request was queued at one server while another had a free slot.
     pub split: u64,
 }
 
-/// How far the views of the nodes were apart, from samples in the measurement window.
+/// How much the views of the load balancers differed, sampled in the measurement window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsistencyResult {
-    /// (pair of nodes, server) compared.
+    /// Number of comparisons, each of one server in the views of two load balancers.
     pub compared: u64,
-    /// Of those, with reports of different versions.
+    /// Number of comparisons in which the heartbeat versions differed.
     pub divergent: u64,
-    /// Largest share of servers for which one pair differed in one sample [millionths].
+    /// The largest fraction of servers on which two views differed in one sample, in parts per
+    /// million.
     pub divergence_max_ppm: u64,
-    /// Times from when a node first holds a new report of a watched server until all live nodes
-    /// hold it or a newer one.
+    /// Times from when the first load balancer has a new heartbeat of a tracked server until all
+    /// live load balancers have that one or a newer one.
     pub convergence: LatencyTable,
-    /// Watched changes that had not reached all live nodes when the run ended.
+    /// Number of tracked heartbeats that had not reached all live load balancers by the end of the
+    /// run.
     pub unfinished: u64,
 }
 
-/// What one server did with the attempts it received.
+/// What one server did with the attempts that it received.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerResult {
+    /// Attempts that entered service or the queue.
     pub admitted: u64,
-    /// Rejected because slots and queue were full.
+    /// Attempts rejected because all slots and the queue were full.
     pub full: u64,
+    /// Attempts whose service completed.
     pub completed: u64,
-    /// Admitted, then lost in a crash.
+    /// Admitted attempts that were lost in a crash.
     pub lost: u64,
-    /// Admitted, then rejected.
+    /// Admitted attempts that were later shed.
     pub shed: u64,
-    /// Admitted, then cancelled by the sender.
+    /// Admitted attempts that the sender canceled.
     pub cancelled: u64,
-    /// Arrived while the server was down.
+    /// Attempts that arrived while the server was down.
     pub arrived_dead: u64,
-    /// Answered with an error at once.
+    /// Attempts that immediately got an error response.
     pub failed: u64,
-    /// In service at the end of the run.
+    /// Attempts in service at the end of the run.
     pub active: u64,
-    /// Waiting at the end of the run.
+    /// Attempts queued at the end of the run.
     pub waiting: u64,
-    /// Busy time of all slots inside the measurement window [ns].
+    /// Total busy time of all slots in the measurement window.
     pub busy_ns: u128,
-    /// Slot-time inside the measurement window that it offered to new requests, at least `busy_ns` [ns].
+    /// Total slot time that the server offered to new requests in the measurement window. It is at
+    /// least `busy_ns`.
     pub slot_ns: u128,
-    /// Times it crashed of overload.
+    /// Number of crashes caused by overload.
     pub breakdowns: u64,
-    /// Time inside the measurement window that it was away after them [ns].
+    /// Downtime after overload crashes in the measurement window.
     pub broken_ns: Nanos,
-    /// Of `busy_ns`, spent on attempts that were then cancelled [ns].
+    /// The part of `busy_ns` spent on attempts that were later canceled.
     pub cancelled_ns: Nanos,
-    /// Time inside the measurement window with a noisy neighbour [ns].
+    /// Time in the measurement window during which a noisy neighbor slowed the server.
     pub slowed_ns: Nanos,
-    /// Time inside the measurement window in pauses [ns].
+    /// Time in the measurement window during which the server was paused.
     pub paused_ns: Nanos,
-    /// Received inside the measurement window, admitted or not.
+    /// Attempts received in the measurement window, admitted or not.
     pub picks: u64,
-    /// Sizes of what requests needed whose service began inside the measurement window, if it has a memory.
+    /// Total size of the cacheable parts of requests whose service began in the measurement window.
+    /// 0 without a cache.
     pub needed: u64,
-    /// Of those, what it remembered.
+    /// The part of `cache_requested` that was found in the cache.
     pub found: u64,
-    /// Requests whose answers were interrupted because the memory was full.
+    /// Number of LLM requests that were preempted because the memory was full.
     pub put_back: u64,
-    /// Nodes in whose subset it is when the run ends; 0 where nodes know all servers.
+    /// Number of load balancers whose subset includes the server at the end of the run. 0 without
+    /// subsets.
     pub connections: u64,
 }
 
 impl ServerResult {
-    /// Every admitted attempt has left in one way, or is there.
+    /// Returns whether every admitted attempt has either left in exactly one way or is still there.
     pub const fn is_conserved(&self) -> bool {
         let left = self.completed + self.lost + self.cancelled + self.shed;
         self.admitted == left + self.active + self.waiting
     }
 }
 
-/// What one node did.
+/// What one load balancer did.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeResult {
+    /// Counts of its measured requests.
     pub measured: Counts,
+    /// Counts of all of its requests.
     pub total: Counts,
-    /// As in [`RunResult`].
+    /// Sum of the latencies of its measured requests, as defined for [`RunResult::latency`].
     pub latency_sum_ns: u128,
-    /// Time from arrival to the first attempt, of measured requests that ended `Ok`: the wait in the load balancer's own
-    /// queue [ns].
+    /// Total time that successful measured requests waited in the load balancer's queue, from
+    /// arrival to the first attempt.
     pub queued_ns: u128,
+    /// Attempts sent.
     pub dispatched: u64,
-    /// Of those, to servers of other zones.
+    /// Attempts sent to servers in other zones.
     pub crossed: u64,
-    /// Opened, where connections last or cost a handshake.
+    /// Connections opened, if connections are persistent or need a handshake.
     pub connections: u64,
-    /// Attempts beyond the first of their request.
+    /// Attempts sent after the first of their request.
     pub retried: u64,
-    /// Retries not made because the budget was spent.
+    /// Retries that the retry budget prevented.
     pub retries_denied: u64,
     /// Requests sent to the fallback server.
     pub least_bad: u64,
     /// Requests rejected because of `max_requests` or `max_pending`.
     pub over_limit: u64,
+    /// Retries, hedges and cancellations.
     pub efforts: Efforts,
+    /// How often sessions changed servers.
     pub stays: Stays,
     /// Heartbeats received.
     pub reports: u64,
-    /// Awaited responses that a partition kept from the node.
+    /// Awaited responses that a network partition kept from arriving.
     pub answers_cut: u64,
+    /// Load probes sent.
     pub probes: u64,
-    /// Load signals received outside responses.
+    /// Load signals received, excluding those attached to responses.
     pub notes: u64,
-    /// Packets sent to other nodes.
+    /// Packets sent to other load balancers.
     pub peer_messages: u64,
+    /// Bytes sent to other load balancers.
     pub peer_bytes: u64,
+    /// Traffic and errors of the membership protocol.
     pub members: MemberCounts,
-    /// Nodes that it came to suspect by its own probes while they were down, and when [ns].
+    /// Each crashed load balancer that this one came to suspect through its own probes, and when.
     pub suspicions: Vec<(u32, Nanos)>,
+    /// How quickly and accurately it detected server failures.
     pub detection: DetectionTimes,
 }
 
-/// Answers in the measurement window, in sessions that have had one before.
+/// How often sessions changed servers in the measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stays {
+    /// Responses to sessions that had received a response before.
     pub returned: u64,
-    /// Of those, from another server than the last one of the session.
+    /// The `returned` responses that came from a different server than the session's previous one.
     pub moved: u64,
 }
 
-/// What a node has sent beyond the first attempts, and its effect.
+/// The attempts that a load balancer sent beyond the first of each request, and their effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Efforts {
-    /// Retries, by the [`FailureKind`] of the attempt before.
+    /// Retries, indexed by the [`FailureKind`] of the previous attempt.
     pub retried_for: [u64; FailureKind::COUNT],
+    /// Attempts that reached their timeout.
     pub attempts_timed_out: u64,
+    /// Hedges sent.
     pub hedges: u64,
-    /// Hedges not sent because the budget was spent.
+    /// Hedges that the hedging budget prevented.
     pub hedges_denied: u64,
-    /// Requests answered by a hedge.
+    /// Requests whose response came from a hedge.
     pub hedges_won: u64,
     /// Cancellations sent.
     pub cancels: u64,
-    /// Late responses without an error; not counted by the short request loop.
+    /// Successful responses that arrived after the load balancer had stopped waiting. The fast path
+    /// for simple scenarios does not count them.
     pub unawaited: u64,
-    /// Service time for them inside the measurement window [ns].
+    /// Service time spent on those late responses in the measurement window.
     pub wasted_ns: u128,
 }
 
-/// A node's messages about membership, and its errors.
+/// The traffic and errors of one load balancer's membership protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberCounts {
+    /// Membership messages sent.
     pub messages: u64,
+    /// Bytes of those membership messages.
     pub bytes: u64,
-    /// Nodes that it came to suspect by its own probes, though they were up.
+    /// Running load balancers that it came to suspect through its own probes.
     pub false_suspicions: u64,
-    /// Nodes that it declared dead, though they were up.
+    /// Running load balancers that it declared dead.
     pub false_deaths: u64,
 }
 
-/// How long changes of membership took to reach all nodes. All zero without `[membership]`.
+/// How long membership changes took to reach all load balancers. All values are zero without
+/// `[membership]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipResult {
-    /// When every node knew every node that was there from the start [ns].
+    /// When all initial load balancers first knew each other.
     pub formed_ns: Option<Nanos>,
-    /// Later changes that reached all live nodes.
+    /// Number of later changes that reached all live load balancers.
     pub changes_known: u64,
-    /// Changes that did not, before the next one of the same node or the end of the run.
+    /// Number of changes that had not reached all live load balancers before the same member
+    /// changed again or the run ended.
     pub changes_missed: u64,
-    /// Sum of the times from a change until all knew [ns].
+    /// Total time that the `changes_known` took to reach all live load balancers.
     pub known_sum_ns: u128,
-    /// Longest of those times [ns].
+    /// The longest time that one change took to reach all live load balancers.
     pub known_max_ns: Nanos,
-    /// From the crash of a node to its first suspicion by a member's own probes [ns], for each crash that
-    /// was suspected before the node came back.
+    /// Time from each crash of a load balancer until another first suspected it through its own
+    /// probes. Crashes that ended before any suspicion are omitted.
     pub first_suspicion_ns: Vec<Nanos>,
 }
 
-/// How well a node judged the state of the servers: see [`crate::node::health::track`].
+/// How quickly and accurately a load balancer detected the state of the servers. See
+/// [`crate::node::health::track`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetectionTimes {
-    /// From each crash to its detection [ns].
+    /// Time from each server crash to its detection.
     pub detection_ns: Vec<Nanos>,
-    /// Crashes of servers that the node did not use at that time: they have no detection.
+    /// Crashes of servers that were not in use at the time, which therefore have no detection time.
     pub crashed_unused: u64,
-    /// From each return to its detection [ns].
+    /// Time from each server recovery to its detection.
     pub recovery_ns: Vec<Nanos>,
-    /// From the start of each server to its first heartbeat [ns].
+    /// Time from the start of each server until its first heartbeat arrived.
     pub discovery_ns: Vec<Nanos>,
-    /// Crashes over before they were noticed.
+    /// Crashes that ended before they were detected.
     pub missed_failures: u64,
-    /// Times a healthy server was marked as failed, each until it no longer was.
+    /// Number of periods during which a healthy server was marked as failed.
     pub false_failures: u64,
-    /// Total duration of these errors [ns].
+    /// Total duration of the `false_failures`.
     pub false_failure_ns: u128,
     /// Health checks sent.
     pub checks: u64,
+    /// Number of ejections by outlier detection.
     pub ejections: u64,
-    /// Times the node began to ignore its own health rules.
+    /// Number of times that the load balancer entered panic mode.
     pub panics: u64,
-    /// Implausible reports, by [`crate::policy::view::inspector::Flaw`].
+    /// Flawed heartbeats, indexed by [`crate::policy::view::plausibility::Flaw`].
     pub flaws: [u64; 7],
+    /// Number of times that a server was quarantined for implausible heartbeats.
     pub quarantines: u64,
-    /// Requests that waited for a server.
+    /// Requests that had to wait for an eligible server.
     pub queued: u64,
 }
 
-/// The state of all servers at the end of an interval, and what happened in it.
+/// One frame of an animation: the events of an interval, and the state of all servers at its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frame {
     /// Start of the interval.
     pub start_ns: Nanos,
-    /// Requests that arrived and ended inside it.
+    /// The requests that arrived and that ended during the interval.
     pub counts: Counts,
-    /// Requests waiting at load balancers at its end.
+    /// Requests queued at load balancers at the end of the interval.
     pub queued: u64,
-    /// Median latency of the requests that ended in the last second, unless they failed, or were open for all of it: of
-    /// these at least the time that they have waited [ns]. 0 when there are none.
+    /// Median latency over the last second, or 0 if there were no requests. It covers requests that
+    /// ended with a latency, and requests that were in flight for the whole second, with their wait
+    /// so far.
     pub latency_p50_ns: Nanos,
-    /// 99th percentile of those latencies [ns].
+    /// The 99th percentile of the latencies that `latency_p50_ns` covers.
     pub latency_p99_ns: Nanos,
-    /// By id.
+    /// The state of each server, indexed by ID.
     pub servers: Vec<ServerFrame>,
 }
 
-/// A server in a [`Frame`].
+/// The state of one server in a [`Frame`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerFrame {
-    /// In service at the end of the interval.
+    /// Attempts in service at the end of the interval.
     pub active: u32,
-    /// Waiting at its end.
+    /// Attempts queued at the end of the interval.
     pub waiting: u32,
-    /// Attempts that load balancers still wait for while the server hangs.
+    /// Attempts that load balancers are still waiting for while the server hangs.
     pub hanging: u32,
-    /// Received inside the interval, admitted or not.
+    /// Attempts received during the interval, admitted or not.
     pub picks: u32,
+    /// Whether the server is up at the end of the interval.
     pub condition: Condition,
 }
 
+/// The true state of a server in a [`ServerFrame`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Condition {
-    /// Also while it drains.
+    /// The server is running. It may be draining.
     #[default]
     Serving,
-    /// Crashed; connections are reset.
+    /// The server has crashed, and connections are reset.
     Down,
-    /// Crashed; connections hang.
+    /// The server has crashed, and connections hang.
     Hanging,
-    /// Not yet added, or removed.
+    /// The server has not been added yet or was removed.
     Absent,
 }
 
-/// One interval of the time series: events inside it, and states at its end.
+/// One interval of the time series: the events during it and the state at its end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bin {
+    /// The requests that arrived and that ended during the interval.
     pub counts: Counts,
+    /// Attempts sent.
     pub dispatched: u64,
-    /// Sum of the latencies of requests that ended, as far as they have one [ns].
+    /// Sum of the latencies of the requests that ended with one ([`Outcome::has_latency`]).
     pub latency_sum_ns: u128,
-    /// 99th percentile of those latencies [ns]; 0 when there are none.
+    /// The 99th percentile of the latencies in the interval, or 0 if there are none.
     pub latency_p99_ns: Nanos,
-    /// Servers that take requests.
+    /// Number of servers that accept requests.
     pub servers: u64,
-    /// Their slots.
+    /// Total slots of the servers that accept requests.
     pub slots: u64,
     /// Requests in service at all servers.
     pub active: u64,
-    /// Requests waiting at all servers.
+    /// Requests queued at all servers.
     pub waiting: u64,
-    /// Most requests waiting at one server.
+    /// Length of the longest server queue.
     pub waiting_max: u64,
-    /// Requests waiting at load balancers.
+    /// Requests queued at load balancers.
     pub queued: u64,
-    /// Sum over sampled server states of their age [ns].
+    /// Total age of the sampled server states.
     pub view_age_sum_ns: u128,
-    /// Sum over them of |estimated load - true load| [requests].
+    /// Sum over the sampled server states of the absolute error of the estimated load, in requests.
     pub view_error_sum: u64,
-    /// Those that say "available".
+    /// Number of sampled server states that show the server as available.
     pub view_available: u64,
+    /// Number of server states sampled from the views.
     pub view_samples: u64,
-    /// As in [`ConsistencyResult`].
+    /// Number of view comparisons, as defined for [`ConsistencyResult::compared`].
     pub view_compared: u64,
+    /// Number of view comparisons in which the heartbeat versions differed.
     pub view_divergent: u64,
+    /// Heartbeats received.
     pub reports: u64,
-    /// Probes and load signals outside responses.
+    /// Probes, and load signals that were not attached to responses.
     pub notes: u64,
+    /// Packets sent between load balancers.
     pub peer_messages: u64,
+    /// Bytes sent between load balancers.
     pub peer_bytes: u64,
+    /// Number of running load balancers.
     pub nodes_up: u64,
-    /// Live members known, summed over those nodes; each knows itself.
+    /// Live members that each running load balancer knows, including itself, summed over all of
+    /// them.
     pub members_known: u64,
-    /// Fewest known by one node.
+    /// The fewest live members that any running load balancer knows.
     pub members_known_min: u64,
-    /// As `herd_sum_ppm`, but the largest share [millionths].
+    /// The largest share of attempts that one server received in a heartbeat interval, in parts per
+    /// million.
     pub herd_max_ppm: u64,
 }

@@ -1,15 +1,16 @@
-//! A client that asks again and again.
+//! The identity of a session: a series of requests from one client.
 
-/// When a session ends, another one with the same number begins.
+/// Identifies a session. When a session ends, a new one reuses its `number`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session {
+    /// The index among the concurrent sessions.
     pub number: u32,
-    /// Sessions with this number before it.
+    /// How many earlier sessions had this `number`.
     pub earlier: u32,
 }
 
 impl Session {
-    /// Different for all sessions.
+    /// Returns an ID that is unique among all sessions of the run.
     pub const fn id(self) -> u64 {
         (self.earlier as u64) << 32 | self.number as u64
     }

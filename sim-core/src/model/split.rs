@@ -1,26 +1,29 @@
-//! How the requests of the fleet are divided among its load balancers: evenly, or by shares, which may change once.
+//! Divides the fleet's requests among its load balancers, either evenly or by weights that can
+//! change once during the run.
 
 use std::sync::Arc;
 
 use crate::base::time::Nanos;
 use crate::base::ziggurat::unit;
 
+/// Each load balancer's share of the fleet's requests.
 #[derive(Clone, Debug)]
 pub struct Split {
     nodes: u32,
-    /// `None`: all get the same.
+    /// `None` if all load balancers get the same share.
     uneven: Option<Arc<Uneven>>,
 }
 
 #[derive(Debug)]
 struct Uneven {
-    /// When the shares change [ns].
+    /// When the shares change.
     shift_ns: Nanos,
-    /// Before and after: by load balancer, the sum of the shares up to and including its own.
+    /// The cumulative shares of the load balancers, before and after `shift_ns`.
     sums: [Vec<f64>; 2],
 }
 
 impl Split {
+    /// Gives each of `nodes` load balancers the same share.
     pub const fn even(nodes: u32) -> Self {
         Self {
             nodes,
@@ -28,7 +31,8 @@ impl Split {
         }
     }
 
-    /// By the weights of the load balancers, which are others from `shift_ns` on. Their sums are above 0.
+    /// Splits by one weight per load balancer: `weights[0]` before `shift_ns`, and `weights[1]`
+    /// from then on. Each list must have a positive sum.
     pub fn uneven(weights: [Vec<f64>; 2], shift_ns: Nanos) -> Self {
         let nodes = weights[0].len() as u32;
         let sums = weights.map(|weights| {
@@ -45,11 +49,13 @@ impl Split {
         }
     }
 
+    /// Returns whether the split was created by [`Self::even`].
     pub const fn is_even(&self) -> bool {
         self.uneven.is_none()
     }
 
-    /// A load balancer gets one of so many equal parts, at the time when it gets most.
+    /// Returns the reciprocal of the largest share that `node` ever has. For an even split this is
+    /// the number of load balancers. It is infinite if `node` gets no requests.
     pub fn parts(&self, node: u32) -> f64 {
         let Some(uneven) = &self.uneven else {
             return self.nodes.into();
@@ -57,7 +63,8 @@ impl Split {
         1.0 / uneven.share(0, node).max(uneven.share(1, node))
     }
 
-    /// The share of a load balancer at a moment, over its largest one. `None`: it gets no request from then on.
+    /// Returns the share of `node` at `at_ns` divided by its largest share, or `None` if it gets no
+    /// more requests from then on.
     pub fn part_of_peak(&self, node: u32, at_ns: Nanos) -> Option<f64> {
         let Some(uneven) = &self.uneven else {
             return Some(1.0);
@@ -68,25 +75,26 @@ impl Split {
             .then(|| share * self.parts(node))
     }
 
-    /// The load balancer that gets a request of the fleet: they take turns.
+    /// Returns the load balancer that gets the fleet's request with this `number`. The assignment
+    /// is deterministic: round robin if the split is even.
     pub fn node_of(&self, number: u64, at_ns: Nanos) -> u32 {
         let Some(uneven) = &self.uneven else {
             return (number % u64::from(self.nodes)) as u32;
         };
         let sums = &uneven.sums[usize::from(at_ns >= uneven.shift_ns)];
-        // Multiples of the golden ratio are spread evenly.
+        // Multiples of the golden ratio form a low-discrepancy sequence.
         let point = unit(number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
-        // The last sum may be below 1 by a rounding error.
+        // Rounding may leave the last sum below 1.
         sums.partition_point(|&sum| sum <= point)
             .min(sums.len() - 1) as u32
     }
 
-    /// Which of the first `count` requests or clients a load balancer gets.
+    /// Returns which of the requests or clients `0..count` are assigned to `node` at time 0.
     pub fn numbers_of(&self, node: u32, count: u32) -> Vec<u32> {
         match self.uneven {
             None => (node..count).step_by(self.nodes as usize).collect(),
             Some(_) => (0..count)
-                .filter(|&each| self.node_of(each.into(), 0) == node)
+                .filter(|&number| self.node_of(number.into(), 0) == node)
                 .collect(),
         }
     }

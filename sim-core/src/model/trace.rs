@@ -1,4 +1,4 @@
-//! Recorded arrivals: which file, in which format, and what is made of it.
+//! Settings for replaying recorded arrivals: the file, its format and its scaling.
 
 use crate::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 use crate::document::prelude::*;
@@ -6,10 +6,11 @@ use crate::document::prelude::*;
 settings! {
     /// A recorded workload in a file, plain or compressed with gzip or zstd.
     pub struct TraceConfig {
-        /// Recorded arrivals; nodes take turns.
+        /// File of recorded requests. They are assigned to the load balancers in turn.
         "file" => file: String = "requests.csv".to_owned(), Text("a file, plain, .gz or .zst"), "required";
+        /// The format of the file.
         format: TraceFormat = TraceFormat::Csv(CsvColumns::default()), format_keys;
-        /// The part of the trace that is replayed; its start is the start of the run.
+        /// Part of the trace to replay. The start of the window becomes time 0 of the run.
         "window" => window_ns: Option<(Nanos, Nanos)> = None,
             optional(Special {
                 unit: "time",
@@ -17,16 +18,15 @@ settings! {
                 read: read_window,
                 write: write_window,
             }), "all";
-        /// Start again at the end of the trace or window.
+        /// Restart from the beginning when the trace or window ends.
         "loop" => repeat: bool = false, Within("true or false", Flag);
-        /// Arrivals come this many times as fast. Higher: more load.
+        /// Factor by which the arrival rate is multiplied.
         "scale_rate" => scale_rate: f64 = 1.0, Within("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
-        /// Service takes this many times as long. Higher: more load.
+        /// Factor by which recorded service times are multiplied.
         "scale_service" => scale_service: f64 = 1.0, Within("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
-        /// Largest share of lines that may be bad; they are counted, named and left out. Higher: worse files are
-        /// taken.
+        /// Largest acceptable fraction of malformed lines. They are counted, reported and skipped.
         "bad_lines_max" => bad_lines_max: f64 = 0.01, at_least(0.0).to(1.0), "0.01";
-        /// Arrivals a second in the file, for `lbsim check`. No effect on results.
+        /// Arrival rate of the file, which `lbsim check` uses. It does not affect results.
         "rate" => rate: Option<f64> = None, optional(Rate {
             counts: "requests",
             unit: "requests/time",
@@ -34,18 +34,19 @@ settings! {
             range: above(0.0),
             accepts_percent: false,
         });
-        /// The p99 of the recorded response times: `lbsim run` shows it beside that of the simulation. No effect on results.
+        /// The p99 of the recorded response times, which `lbsim run` shows next to the simulated
+        /// one. It does not affect results.
         "measured_p99" => measured_p99_ns: Option<Nanos> = None, optional(TIME);
         => Self::check;
     }
 }
 
-/// The key `format`, and the columns of a CSV file, which stand beside its name.
+/// Reads, writes or lists the `format` key and the CSV column keys, which are siblings of `file`.
 fn format_keys(format: &mut TraceFormat, keys: &mut Keys<'_, '_, '_>) {
     if !matches!((&*format, &*keys), (TraceFormat::Csv(_), Keys::Write(_))) {
         let format = &mut *format;
         rows! { keys;
-            /// What its lines mean: a name, or format.NAME with parameters.
+            /// Format of the file. Write a name, or `format.NAME` with parameters.
             "format" => format = TraceFormat::Csv(CsvColumns::default()),
                 Within("csv, access_log or mooncake", OneOf);
         }
@@ -66,53 +67,55 @@ fn format_keys(format: &mut TraceFormat, keys: &mut Keys<'_, '_, '_>) {
 }
 
 settings! {
-    /// What the lines of a trace mean. Sources are listed in `data/traces/README.md`.
+    /// The format of a trace file. `data/traces/README.md` lists sources.
     pub enum TraceFormat {
-        /// Named columns of a CSV file with a header.
-        "csv" => Csv(columns: CsvColumns = CsvColumns::default(), Beside);
-        /// The log of a load balancer, a web server or a service, whose format is recognised by its lines. Response times are
-        /// taken for service times, waits included: `lbsim import` takes them apart.
+        /// A CSV file with a header and named columns.
+        "csv" => Csv(columns: CsvColumns = CsvColumns::default(), NoKeys);
+        /// The access log of a load balancer, web server or service. The exact format is detected
+        /// from its lines. Response times are used as service times even though they include
+        /// queueing; `lbsim import` separates the two.
         "access_log" => AccessLog {
-            /// Whether lines carry the end (NGINX) or the start (Apache) of a request; auto: as the program does that
-            /// writes such lines.
+            /// Whether a line's timestamp is the end of the request (NGINX) or its start (Apache).
+            /// `auto`: follow the convention of the detected log format.
             "stamp" => stamp: Option<Stamp> = None, Within("end, start or auto", Or("auto", OneOf));
-            /// Unit of the request's time; auto: as the values show; none: the servers' distributions decide. Larger: longer
-            /// service.
+            /// Unit of the logged request duration. `auto`: infer it from the values. `none`:
+            /// ignore the durations and use the servers' service time distributions.
             "request_time" => request_time_unit_ns: Option<Nanos> = Some(AUTO),
                 Within("auto, ns, us, ms, s, min, none", Or("none", LOG_UNIT));
-            /// What is the request's key.
+            /// Field that is used as the request key: the request path or the client address.
             "key" => key: LogKey = LogKey::Path, Within("path or client", OneOf);
         };
-        /// Requests to a language model, one JSON object a line, with the hashes of their blocks of 512 prompt tokens: those of
-        /// Mooncake, and what has its form.
+        /// LLM requests in Mooncake's format: one JSON object per line, with a hash for each block
+        /// of 512 prompt tokens.
         "mooncake" => Mooncake;
     }
 
     /// The columns of a [`TraceFormat::Csv`].
     pub struct CsvColumns {
-        /// csv: column with the arrival time.
+        /// CSV column with the arrival time.
         "time" => time: String = "t_us".to_owned(), Text("a column");
-        /// csv: unit of the arrival time. Larger: slower arrivals.
+        /// Unit of the arrival times in a CSV file.
         "time_unit" => time_unit_ns: Nanos = MICROSECOND, UNIT;
-        /// csv: column with the service time; without it the servers' distributions decide.
+        /// CSV column with the service time. Without it, the servers' distributions are used.
         "service" => service: Option<String> = None, optional(Text("a column"));
-        /// csv: unit of the service time. Larger: longer service.
+        /// Unit of the service times in a CSV file.
         "service_unit" => service_unit_ns: Nanos = MICROSECOND, UNIT;
-        /// csv: column with the request's key.
+        /// CSV column with the request key.
         "key" => key: Option<String> = None, optional(Text("a column"));
-        /// csv: column with the tokens of the prompt, for servers that count tokens.
+        /// CSV column with the number of prompt tokens, for LLM servers.
         "prompt" => prompt: Option<String> = None, optional(Text("a column"));
-        /// csv: column with the tokens of the answer.
+        /// CSV column with the number of output tokens, for LLM servers.
         "output" => output: Option<String> = None, optional(Text("a column"));
-        /// csv: the run starts at time 0 of the file, or at its first arrival, as it does for all other formats.
+        /// Where the run starts in a CSV file. `zero`: at time 0. `first`: at the first arrival, as
+        /// with all other formats.
         "origin" => origin: TimeOrigin = TimeOrigin::Zero, Within("zero or first", OneOf);
     }
 }
 
-/// The parameters of `csv` stand beside the file's name.
-struct Beside;
+/// The value kind of `format.csv`. It has no keys, because the column keys are siblings of `file`.
+struct NoKeys;
 
-impl Kind<CsvColumns> for Beside {
+impl Kind<CsvColumns> for NoKeys {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<CsvColumns> {
         Section::open(reader, item).close(reader);
         None
@@ -126,16 +129,16 @@ impl Kind<CsvColumns> for Beside {
 }
 
 settings! {
-    /// Which time of a file is 0.
+    /// The time in a trace file that becomes time 0 of the run.
     #[derive(Copy, Eq)]
     pub enum TimeOrigin {
-        /// The time 0 in the file.
+        /// Time 0 in the file.
         "zero" => Zero;
         /// The first arrival in the file.
         "first" => First;
     }
 
-    /// What the time in a line of a log is.
+    /// What the timestamp of a log line refers to.
     #[derive(Copy, Eq)]
     pub enum Stamp {
         /// When the response was complete.
@@ -144,7 +147,7 @@ settings! {
         "start" => Start;
     }
 
-    /// What of a line of a log is the request's key.
+    /// The field of a log line that is used as the request key.
     #[derive(Copy, Eq)]
     pub enum LogKey {
         /// The path of the request.
@@ -155,7 +158,7 @@ settings! {
 }
 
 const WINDOW_FORM: &str = "two times such as \"10s..70s\", the first one earlier";
-/// The unit of times that the log itself shows.
+/// The unit value that means "infer the unit from the log".
 pub const AUTO: Nanos = 0;
 const UNITS: &[(&str, Nanos)] = &[
     ("auto", AUTO),
@@ -184,7 +187,8 @@ impl TraceConfig {
         }
     }
 
-    /// Whether lines state how long a request is served; else the servers' distributions decide.
+    /// Returns whether the trace contains service times. If not, the servers' distributions are
+    /// used.
     pub const fn states_service(&self) -> bool {
         match &self.format {
             TraceFormat::Csv(columns) => columns.service.is_some(),
@@ -196,7 +200,7 @@ impl TraceConfig {
         }
     }
 
-    /// Whether lines state how long prompts and answers are.
+    /// Returns whether the trace contains the token counts of prompts and responses.
     pub const fn states_tokens(&self) -> bool {
         match &self.format {
             TraceFormat::Csv(columns) => columns.prompt.is_some(),
@@ -205,11 +209,12 @@ impl TraceConfig {
         }
     }
 
+    /// Returns whether the trace contains request keys.
     pub const fn states_key(&self) -> bool {
         !matches!(self.format, TraceFormat::Csv(CsvColumns { key: None, .. }))
     }
 
-    /// Which time of the file is 0.
+    /// Returns the time in the file that becomes time 0 of the run.
     pub const fn origin(&self) -> TimeOrigin {
         if let TraceFormat::Csv(columns) = &self.format {
             columns.origin
@@ -218,8 +223,11 @@ impl TraceConfig {
         }
     }
 
+    /// Checks that the first request, at `first_ns`, arrives before the run ends at `end_ns`.
+    ///
     /// # Errors
-    /// The first request arrives only after the end of the run.
+    ///
+    /// Returns a message for the user if it does not.
     pub fn check_start(&self, first_ns: Nanos, end_ns: Nanos) -> Result<(), String> {
         if first_ns < end_ns {
             return Ok(());
@@ -236,7 +244,7 @@ impl TraceConfig {
         ))
     }
 
-    /// Arrivals a second in the run, where the scenario states those of the file.
+    /// Returns the scaled arrival rate per second, if the scenario states the rate of the file.
     pub fn stated_rate(&self) -> Option<f64> {
         self.rate.map(|rate| rate * self.scale_rate)
     }

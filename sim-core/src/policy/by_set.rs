@@ -1,9 +1,14 @@
-//! Any policy over servers in several sets: priority levels, zones, or prefill and decode. The set of a request is drawn by the
-//! shares of [`super::view::sets`], and each set has its own policy.
+//! Runs a separate instance of any policy for each set of servers: priority levels, zones, or the
+//! prefill and decode servers of an LLM.
 //!
-//! Healthy servers are those available to the load balancer. Shares are updated at the first selection of every control
-//! interval, O(servers). If the policy of the drawn set finds no server, none is selected, as in Envoy. But NGINX looks for
-//! one at the next priority level.
+//! Each request first draws a set according to the shares from [`super::view::sets`]. The shares
+//! are recomputed at the first selection of each quantum, in O(servers), counting the available
+//! servers as healthy.
+//!
+//! If the policy of the drawn set finds no server, none is selected, as in Envoy. NGINX's policies
+//! try the next priority level instead.
+
+use std::ops::RangeInclusive;
 
 use super::prelude::*;
 use super::ranking::Watch;
@@ -13,51 +18,58 @@ use super::view::sets::{
 };
 use crate::base::ziggurat::unit;
 
-/// How often servers of other zones are added or given up. Ours: Linkerd's documents do not say.
+/// Interval at which the `load_band` rule adds or removes a server of another zone. Linkerd does
+/// not document its interval, so this value is an assumption.
 const BAND_INTERVAL_NS: Nanos = 100 * MILLISECOND;
 
+/// A policy that draws a set of servers and delegates to that set's policy.
 #[derive(Debug)]
 pub struct BySet {
     sets: ServerSets,
     /// The zone of this load balancer, if the sets are zones.
     home: usize,
-    borrowed: Borrowed,
+    borrowed: LoadBand,
     policies: Vec<SelectionIndex>,
     shares: Vec<Share>,
-    pools: Vec<Pool>,
-    /// Announced changes of the known states, by set.
+    subsets: Vec<Pool>,
+    /// Number of view changes that were passed to each set's policy.
     changes: Vec<u64>,
-    /// Changes of the subset that `pools` contain.
+    /// [`Candidates::server_list_changes`] when `subsets` was last rebuilt.
     pool_changes: Option<u32>,
-    /// The last update of the shares.
+    /// The quantum in which the shares were last updated.
     quantum: Option<u64>,
-    /// The set used last.
-    newest: usize,
-    /// A level without a fit server passes requests on to the next.
-    passes_on: bool,
+    /// The set that was selected most recently.
+    current_set: usize,
+    /// Whether a priority level without a usable server passes requests to the next level.
+    falls_through: bool,
     quantum_ns: Nanos,
 }
 
-/// Servers of other zones that a load band has added to those of the own one.
+/// The state of the `load_band` rule.
 #[derive(Debug, Default)]
-struct Borrowed {
+struct LoadBand {
+    /// Number of servers in other zones that are in use.
     count: u32,
-    /// Sum of the mean loads since the last change, and their number.
-    loads: (f64, u32),
+    /// Sum of the load samples since the last adjustment.
+    load_sum: f64,
+    load_samples: u32,
+    /// When `count` is next adjusted.
     next_ns: Nanos,
 }
 
-impl Borrowed {
-    /// `load`: requests at a server of the own zone, on the mean.
-    fn update(&mut self, [low, high]: [f64; 2], load: f64, at_ns: Nanos, others: u32) {
-        self.loads = (self.loads.0 + load, self.loads.1 + 1);
+impl LoadBand {
+    /// Records `load`, the mean number of requests per local server, and periodically adjusts
+    /// `count` to keep the load within `band`. `remote_servers` is the upper limit.
+    fn update(&mut self, band: RangeInclusive<f64>, load: f64, at_ns: Nanos, remote_servers: u32) {
+    self.load_sum += load;
+    self.load_samples += 1;
         if at_ns < self.next_ns {
             return;
         }
-        let mean = self.loads.0 / f64::from(self.loads.1);
+        let mean = self.load_sum / f64::from(self.load_samples);
         self.count = match self.count {
-            count if mean > high => others.min(count + 1),
-            count if mean < low => count.saturating_sub(1),
+            count if mean > *band.end() => remote_servers.min(count + 1),
+            count if mean < *band.start() => count.saturating_sub(1),
             count => count,
         };
         *self = Self {
@@ -69,8 +81,9 @@ impl Borrowed {
 }
 
 impl BySet {
-    pub fn new(fleet: &Fleet, sets: &ServerSets, node: NodeId, stream: &mut Stream) -> Self {
-        // Some may be empty.
+    /// Builds one instance of the run's policy per set.
+    pub fn new(context: &Fleet, sets: &ServerSets, node: NodeId, stream: &mut Stream) -> Self {
+        // Sets without servers get a policy too, so that set numbers can be used as indices.
         let (count, home) = match &sets.rule {
             SetRule::Zones(_, zones) => (zones.names.len(), zones.of_nodes[node.0 as usize].into()),
             SetRule::Tiers { .. } | SetRule::Roles => (
@@ -82,7 +95,7 @@ impl BySet {
             ),
         };
         let build = |set| {
-            let mut policy = fleet.policy.build(fleet, node, stream);
+            let mut policy = context.policy.build(context, node, stream);
             if matches!(sets.rule, SetRule::Roles) {
                 policy.ask_for_decoder(set > 0);
             }
@@ -91,16 +104,16 @@ impl BySet {
         Self {
             sets: sets.clone(),
             home,
-            borrowed: Borrowed::default(),
+            borrowed: LoadBand::default(),
             policies: (0..count).map(build).collect(),
             shares: vec![Share::default(); count],
-            pools: vec![Pool::default(); count],
+            subsets: vec![Pool::default(); count],
             changes: vec![0; count],
             pool_changes: None,
             quantum: None,
-            newest: 0,
-            passes_on: fleet.policy.judges_servers() && matches!(sets.rule, SetRule::Tiers { .. }),
-            quantum_ns: fleet.ticks.quantum_ns,
+            current_set: 0,
+            falls_through: context.policy.judges_servers() && matches!(sets.rule, SetRule::Tiers { .. }),
+            quantum_ns: context.ticks.quantum_ns,
         }
     }
 
@@ -113,13 +126,14 @@ impl BySet {
         &mut *self.policies[set]
     }
 
+    /// Recomputes each set's members and share of the requests.
     fn update_shares(&mut self, candidates: &Candidates<'_>) {
         if self.pool_changes != Some(candidates.pool_changes()) {
             self.pool_changes = Some(candidates.pool_changes());
-            self.pools.iter_mut().for_each(|pool| pool.members.clear());
+            self.subsets.iter_mut().for_each(|pool| pool.members.clear());
             for server in candidates.servers() {
                 let set = self.set(server);
-                self.pools[set].members.push(server);
+                self.subsets[set].members.push(server);
             }
         }
         let is_there = |server: &u32| candidates.is_there(*server);
@@ -133,17 +147,17 @@ impl BySet {
                 all: all().count() as u32,
             }
         };
-        let states: Vec<SetState> = self.pools.iter().map(count).collect();
+        let states: Vec<SetState> = self.subsets.iter().map(count).collect();
         let shares = self.share_out(&states, candidates);
         let before = std::mem::replace(&mut self.shares, shares);
         for (set, before) in before.iter().enumerate() {
             if self.shares[set].panics != before.panics {
-                // Other servers can be used now.
-                for server in self.pools[set].members.iter().copied().filter(is_there) {
+                // Entering or leaving panic mode changes which servers are eligible.
+                for server in self.subsets[set].members.iter().copied().filter(is_there) {
                     let state = candidates.state(server);
                     self.policies[set].on_report(ServerId(server), state);
                 }
-                // The view has not changed: these reports must not count as changes.
+                // The view has not changed, so these notifications must not count as changes.
                 if let Some(watch) = self.policies[set].watch() {
                     *watch = Watch::default();
                 }
@@ -163,16 +177,16 @@ impl BySet {
             SetRule::Roles => return vec![Share::default(); states.len()],
         };
         if let ZoneRule::LoadBand { low, high } = *rule {
-            let own = self.pools[self.home].members.iter().copied();
-            let own = own.filter(|&server| candidates.is_available(server));
-            let load: u32 = own.map(|server| candidates.load(server)).sum();
+            let local = self.subsets[self.home].members.iter().copied();
+            let local = local.filter(|&server| candidates.is_available(server));
+            let load: u32 = local.map(|server| candidates.load(server)).sum();
             let mean = f64::from(load) / f64::from(states[self.home].healthy.max(1));
             let all: u32 = states.iter().map(|state| state.healthy).sum();
-            let others = all - states[self.home].healthy;
+            let remote_servers = all - states[self.home].healthy;
             self.borrowed
-                .update([low, high], mean, candidates.at_ns(), others);
+                .update(low..=high, mean, candidates.at_ns(), remote_servers);
         }
-        // In a panic, zones do not count.
+        // Zones are ignored in panic mode.
         let rule = if candidates.panics() {
             &ZoneRule::All
         } else {
@@ -195,8 +209,8 @@ impl BySet {
             .collect()
     }
 
-    /// The policy of the set drawn last, and its candidates; `None` without servers.
-    fn newest<'a>(
+    /// Returns the policy and candidates of the current set, or `None` if the set has no servers.
+    fn current_policy<'a>(
         &'a mut self,
         candidates: &Candidates<'a>,
     ) -> Option<(&'a mut SelectionIndex, Candidates<'a>)> {
@@ -204,9 +218,9 @@ impl BySet {
             sets,
             policies,
             shares,
-            pools,
+            subsets,
             changes,
-            newest: set,
+            current_set: set,
             ..
         } = self;
         let elsewhere = changes.iter().sum::<u64>() - changes[*set];
@@ -217,7 +231,7 @@ impl BySet {
             panics,
             elsewhere,
         };
-        let within = candidates.within_set(scope, &pools[*set]);
+        let within = candidates.within_set(scope, &subsets[*set]);
         (within.choosable() > 0).then_some((&mut policies[*set], within))
     }
 }
@@ -229,23 +243,23 @@ impl Policy for BySet {
             self.quantum = Some(quantum);
             self.update_shares(candidates);
         }
-        let mut left = unit(stream.next_u64());
+        let mut remaining = unit(stream.next_u64());
         let drawn = self.shares.iter().position(|share| {
-            left -= share.share;
-            left < 0.0
+            remaining -= share.share;
+            remaining < 0.0
         });
-        // `left` may stay positive by a rounding error.
+        // Rounding may keep `remaining` from becoming negative.
         let last = || self.shares.iter().rposition(|share| share.share > 0.0);
         if !matches!(self.sets.rule, SetRule::Roles) {
-            self.newest = drawn.or_else(last)?;
+            self.current_set = drawn.or_else(last)?;
         }
         loop {
-            let newest = self.newest(candidates);
-            let selected = newest.and_then(|(policy, within)| policy.choose(&within, stream));
-            if selected.is_some() || !self.passes_on || self.newest + 1 == self.policies.len() {
+            let current = self.current_policy(candidates);
+            let selected = current.and_then(|(policy, within)| policy.choose(&within, stream));
+            if selected.is_some() || !self.falls_through || self.current_set + 1 == self.policies.len() {
                 return selected;
             }
-            self.newest += 1;
+            self.current_set += 1;
         }
     }
 
@@ -263,8 +277,8 @@ impl Policy for BySet {
         self.policy(server.0).on_response(server, state, response);
     }
 
-    fn on_note(&mut self, note: &SignalMessage, at_ns: Nanos) {
-        self.policy(note.server).on_note(note, at_ns);
+    fn on_note(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+        self.policy(signal.server).on_note(signal, at_ns);
     }
 
     fn ask(&mut self, prompt: u64) {
@@ -273,8 +287,8 @@ impl Policy for BySet {
             .for_each(|policy| policy.ask(prompt));
     }
 
-    fn ask_for_decoder(&mut self, decodes: bool) {
-        self.newest = decodes.into();
+    fn ask_for_decoder(&mut self, is_decode: bool) {
+        self.current_set = is_decode.into();
     }
 
     fn on_prompt(&mut self, server: ServerId, prompt: u64, begins: bool) {
@@ -285,10 +299,10 @@ impl Policy for BySet {
         &mut self,
         candidates: &Candidates<'_>,
         stream: &mut Stream,
-        out: &mut Vec<ServerId>,
+        targets: &mut Vec<ServerId>,
     ) {
-        if let Some((policy, within)) = self.newest(candidates) {
-            policy.probes(&within, stream, out);
+        if let Some((policy, within)) = self.current_policy(candidates) {
+            policy.probes(&within, stream, targets);
         }
     }
 }

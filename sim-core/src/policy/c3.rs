@@ -1,22 +1,27 @@
-//! C3: of a few servers the one with the lowest score of response time, service time and estimated queue. O(replicas).
+//! C3: ranks a few random servers by response time, service time and estimated queue length.
 //!
-//! Source: Suresh, Canini, Schmid, Feldmann, "C3: Cutting tail latency in cloud data stores via adaptive replica
-//! selection", NSDI 2015, and its simulator absim. Signals: the load balancer's own response times and in-flight
-//! requests; with each response the service time and the number of waiting requests.
+//! The lowest `score = R - s + q^3 * s` wins, where `q = 1 + in_flight * load balancers + w`. `R`
+//! is the moving average of the response times that the load balancer measures. `s` and `w` are
+//! moving averages of the service time and queue length, which servers attach to each response.
 //!
-//! `score = R - s + q^3 s`, `q = 1 + in flight * load balancers + w`: `R`, `s` and `w` are averages of response time,
-//! service time and waiting requests. Until its first response a server has score 0, the best, as in Elasticsearch.
-//! Ties: the first drawn; with "all" a random one. Without rate control, as in Elasticsearch.
+//! As in Elasticsearch, there is no rate control, and a server has the best score, 0, until its
+//! first response. The first server drawn wins ties; with `replicas = "all"`, a random one wins.
+//!
+//! Cost: O(replicas). Source: Suresh, Canini, Schmid and Feldmann, "C3: Cutting tail latency in
+//! cloud data stores via adaptive replica selection", NSDI 2015, and its simulator absim.
 
 use super::prelude::*;
 
 settings! {
+    /// Settings of the `c3` policy.
     pub struct C3Config {
-        /// Random servers looked at for each request. More: closer to the best, and more nodes choose it.
+        /// Number of random servers compared for each request. More get closer to the best server,
+        /// but more load balancers pick the same one.
         "replicas" => replicas: Option<u32> = Some(3), Or("all", count(1..=100));
-        /// Weight of a new value in the averages of response time, service time and queue. Less: slower to
-        /// follow.
+        /// Weight of a new sample in the moving averages of response time, service time and queue
+        /// length. A lower value reacts more slowly.
         "alpha" => alpha: f64 = 0.9, Within("above 0, up to 1", above(0.0).to(1.0));
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -38,11 +43,11 @@ impl Parameters for C3Config {
         }
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         boxed(C3 {
             config: self.clone(),
-            nodes: fleet.nodes.into(),
-            means: vec![Means::default(); fleet.servers as usize],
+            nodes: context.nodes.into(),
+            means: vec![Means::default(); context.servers as usize],
             compared: Vec::new(),
         })
     }
@@ -56,7 +61,7 @@ struct C3 {
     compared: Vec<ServerId>,
 }
 
-/// Averages of a server; `None` before the first value.
+/// The moving averages of one server. Each is `None` before its first sample.
 #[derive(Clone, Copy, Debug, Default)]
 struct Means {
     response_ns: Option<f64>,
@@ -64,7 +69,7 @@ struct Means {
     waiting: Option<f64>,
 }
 
-fn add(mean: &mut Option<f64>, alpha: f64, value: f64) {
+fn update_mean(mean: &mut Option<f64>, alpha: f64, value: f64) {
     *mean = Some(mean.map_or(value, |mean| alpha * value + (1.0 - alpha) * mean));
 }
 
@@ -112,7 +117,7 @@ impl Policy for C3 {
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         if response.is_ok() {
             let response_ns = response.took_ns() as f64;
-            add(
+            update_mean(
                 &mut self.means[server.index()].response_ns,
                 self.config.alpha,
                 response_ns,
@@ -120,11 +125,11 @@ impl Policy for C3 {
         }
     }
 
-    fn on_note(&mut self, note: &SignalMessage, _: Nanos) {
-        if note.kind == NoteKind::AttemptResult {
-            let (alpha, means) = (self.config.alpha, &mut self.means[note.server as usize]);
-            add(&mut means.service_ns, alpha, f64::from(note.latency_ns));
-            add(&mut means.waiting, alpha, f64::from(note.waiting));
+    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
+        if signal.kind == NoteKind::AttemptResult {
+            let (alpha, means) = (self.config.alpha, &mut self.means[signal.server as usize]);
+            update_mean(&mut means.service_ns, alpha, f64::from(signal.latency_ns));
+            update_mean(&mut means.waiting, alpha, f64::from(signal.waiting));
         }
     }
 }
@@ -136,15 +141,15 @@ mod tests {
     #[test]
     fn the_score_is_as_published() {
         let mut means = Means::default();
-        // Response time, service time, waiting requests, requests in flight, and the score.
+        // Columns: response time, service time, queue length, in-flight requests, expected score.
         for (response, service, waiting, in_flight, expected) in [
             (100.0, 20.0, 4.0, 0, 100.0 - 20.0 + 125.0 * 20.0),
             (100.0, 20.0, 4.0, 2, 100.0 - 20.0 + 15_625.0 * 20.0),
             (200.0, 40.0, 0.0, 0, 175.0 - 35.0 + 8.0 * 35.0),
         ] {
-            add(&mut means.response_ns, 0.75, response);
-            add(&mut means.service_ns, 0.75, service);
-            add(&mut means.waiting, 0.75, waiting);
+            update_mean(&mut means.response_ns, 0.75, response);
+            update_mean(&mut means.service_ns, 0.75, service);
+            update_mean(&mut means.waiting, 0.75, waiting);
             let score = means.score(in_flight, 10.0);
             assert!((score - expected).abs() < 1e-6, "{score}, not {expected}");
         }

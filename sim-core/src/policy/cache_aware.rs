@@ -1,40 +1,52 @@
-//! Cache-aware routing: the server that had the beginning of the prompt first, unless the load is too uneven.
+//! Cache-aware routing for LLMs: selects the server that first received the prompt's prefix, unless
+//! the load is imbalanced.
 //!
-//! Source: sglang's router 0.3.2, src/policies/cache_aware.rs and tree.rs, and its successor smg 1.9.0. O(servers).
+//! If the load is imbalanced or too little of the prompt matches, the server with the fewest local
+//! in-flight requests is selected instead.
+//!
+//! Cost: O(servers). Source: `src/policies/cache_aware.rs` and `tree.rs` in sglang's router 0.3.2,
+//! and its successor smg 1.9.0.
 
 use std::cmp::Reverse;
 
 use super::prelude::*;
-use super::prompts::{KNOWS, SentPrompts};
+use super::prompts::{CACHE_SOURCES, SentPrompts};
 use crate::base::recent::Recent;
 use crate::model::key_parts::KeyParts;
 
-/// The tree of the router has so much of each server: `max_tree_size` is 2^26 characters, and a token has about four [tokens].
-const TREE_MAX: u64 = 1 << 24;
+/// Size limit of the router's prefix tree per server. Its `max_tree_size` is 2^26 characters, and a
+/// token has about four characters.
+const MAX_TREE_TOKENS: u64 = 1 << 24;
 
 settings! {
+    /// Settings of the `cache_aware` policy.
     #[derive(Copy)]
     pub struct CacheAwareConfig {
-        /// A server gets the request if it probably remembers more than this share of it. Higher: more requests go to the
-        /// least busy server.
-        "match" => least_share: f64 = 0.3, at_least(0.0).to(1.0);
-        /// The load is uneven if the busiest server has so many more of the node's own requests than the least busy, and ...
-        /// Higher: requests stay with their server for longer. Each node counts for itself.
+        /// Route to the server with the best prefix match only if more than this fraction of the
+        /// prompt matches. Otherwise route to the least loaded server.
+        "match" => min_match: f64 = 0.3, at_least(0.0).to(1.0);
+        /// The load is imbalanced if the busiest server has over this many more in-flight requests
+        /// than the least busy one, and `ratio` is also exceeded. The least busy server then gets
+        /// the request. Each load balancer counts only its own requests.
         "difference" => difference: u32 = 64, count(..).of("requests");
-        /// ... so many times as many. Then the least busy gets the request. Higher: requests stay with their server for longer.
+        /// The load is imbalanced if the busiest server has over this many times the in-flight
+        /// requests of the least busy one, and `difference` is also exceeded.
         "ratio" => ratio: f64 = 1.5, at_least(1.0).to(1e6);
-        /// Of equally busy servers: the one that has had fewer requests, or the first of the list.
+        /// How to choose among equally loaded servers. `fewer`: the one that has received fewer
+        /// requests in total. `first`: the first in the list.
         "ties" => prefers_fewer: bool = true, Words(&[("fewer", true), ("first", false)]);
-        /// own: the server that this node has sent the beginning of a prompt to first. events: the one that remembers most of it,
-        /// from what servers tell all nodes.
-        "knows" => hears: bool = false, KNOWS;
+        /// How cache contents are known. `own`: a prefix belongs to the server that this load
+        /// balancer first sent it to. `events`: servers report their cache contents to all load
+        /// balancers, and the longest match wins.
+        "knows" => uses_events: bool = false, CACHE_SOURCES;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
 impl Parameters for CacheAwareConfig {
     fn needs(&self) -> Needs {
-        let memory = self.hears.then_some(Listeners::All);
+        let memory = self.uses_events.then_some(Listeners::All);
         Needs {
             keys: true,
             prompts: true,
@@ -47,12 +59,12 @@ impl Parameters for CacheAwareConfig {
         Growth::Linear
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         boxed(CacheAware {
             config: *self,
-            prompts: SentPrompts::new(fleet, self.hears),
-            owners: Owners::new(fleet),
-            had: vec![0; fleet.servers as usize],
+            prompts: SentPrompts::new(context, self.uses_events),
+            owners: PrefixOwners::new(context),
+            request_counts: vec![0; context.servers as usize],
             prompt: 0,
         })
     }
@@ -61,103 +73,107 @@ impl Parameters for CacheAwareConfig {
 #[derive(Debug)]
 struct CacheAware {
     config: CacheAwareConfig,
-    /// What servers tell.
+    /// The cache contents according to the servers' events.
     prompts: SentPrompts,
-    /// What the node knows without that.
-    owners: Owners,
-    /// Number of requests that each server has had.
-    had: Vec<u32>,
+    /// The presumed cache contents if there are no events.
+    owners: PrefixOwners,
+    /// Number of requests sent to each server so far.
+    request_counts: Vec<u32>,
+    /// The prompt of the current selection.
     prompt: u64,
 }
 
-/// Who had each part of a prompt first.
+/// Maps each prompt part to the first server that received it, with LRU eviction.
 #[derive(Debug)]
-struct Owners {
+struct PrefixOwners {
     parts: KeyParts,
-    known: Recent<Owned>,
-    /// [tokens]
+    known: Recent<Ownership>,
+    /// Total size of the known parts, in tokens.
     used: u64,
-    /// How often each server has been forgotten: what it owned before is nobody's.
-    forgotten: Vec<u32>,
+    /// A counter per server. Incrementing it invalidates everything that the server owns.
+    generations: Vec<u32>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Owned {
+struct Ownership {
     server: u32,
-    forgotten: u32,
+    /// The server's generation when it became the owner.
+    generation: u32,
     size: u32,
 }
 
-impl Owners {
-    fn new(fleet: &Fleet) -> Self {
-        let forgotten = vec![0; fleet.servers as usize];
+impl PrefixOwners {
+    fn new(context: &Fleet) -> Self {
+        let generations = vec![0; context.servers as usize];
         Self {
-            parts: fleet.parts.clone(),
+            parts: context.parts.clone(),
             known: Recent::default(),
             used: 0,
-            forgotten,
+            generations,
         }
     }
 
-    fn is_valid(&self, owned: &Owned) -> bool {
-        self.forgotten[owned.server as usize] == owned.forgotten
+    fn is_valid(&self, ownership: &Ownership) -> bool {
+        self.generations[ownership.server as usize] == ownership.generation
     }
 
-    /// How much of a prompt is known, and who had the last part of that first.
+    /// Returns the length of the longest known prefix of `prompt`, and the owner of its last part.
     fn find(&self, prompt: u64) -> Option<(u64, u32)> {
-        let known = |(name, _)| self.known.get(name).filter(|owned| self.is_valid(owned));
+        let known = |(name, _)| self.known.get(name).filter(|ownership| self.is_valid(ownership));
         let known = self.parts.of(prompt).map_while(known);
-        known.fold(None, |before, owned| {
-            let found = before.map_or(0, |(found, _)| found);
-            Some((found + u64::from(owned.size), owned.server))
+        known.fold(None, |before, ownership| {
+            let matched = before.map_or(0, |(matched, _)| matched);
+            Some((matched + u64::from(ownership.size), ownership.server))
         })
     }
 
-    fn keep(&mut self, server: u32, prompt: u64) {
-        let new = |size| Owned {
+    /// Makes `server` the owner of those parts of `prompt` that have no valid owner.
+    fn insert(&mut self, server: u32, prompt: u64) {
+        let new = |size| Ownership {
             server,
-            forgotten: self.forgotten[server as usize],
+            generation: self.generations[server as usize],
             size,
         };
         for (name, size) in self.parts.of(self.parts.asked(prompt)).rev() {
             let mut added = 0;
-            let owned = self.known.renew(name, || {
+            let ownership = self.known.renew(name, || {
                 added = u64::from(size);
                 new(size)
             });
-            if self.forgotten[owned.server as usize] != owned.forgotten {
-                *owned = new(size);
+            if self.generations[ownership.server as usize] != ownership.generation {
+                *ownership = new(size);
             }
             self.used += added;
         }
-        while self.used > TREE_MAX * self.forgotten.len() as u64 {
+        while self.used > MAX_TREE_TOKENS * self.generations.len() as u64 {
             let oldest = self.known.from_oldest().next().map(|(name, _)| name);
-            let Some(owned) = oldest.and_then(|name| self.known.remove(name)) else {
+            let Some(ownership) = oldest.and_then(|name| self.known.remove(name)) else {
                 break;
             };
-            self.used -= u64::from(owned.size);
+            self.used -= u64::from(ownership.size);
         }
     }
 }
 
 impl CacheAware {
-    /// Who knows the beginning of the prompt, if that is enough of it.
-    fn closest(
+    /// Returns the server with the best prefix match for the current prompt, if the match exceeds
+    /// `min_match`.
+    fn best_match(
         &self,
         servers: impl Iterator<Item = u32>,
-        busy: impl Fn(u32) -> (u32, u32),
+        load_rank: impl Fn(u32) -> (u32, u32),
     ) -> Option<u32> {
         let Self {
             prompts, prompt, ..
         } = self;
-        let (found, server) = if self.config.hears {
-            let found = servers.map(|server| (prompts.found(server, *prompt), server));
-            found.min_by_key(|&(found, server)| (Reverse(found), busy(server)))?
+        let (matched, server) = if self.config.uses_events {
+            let matched = servers.map(|server| (prompts.found(server, *prompt), server));
+            matched.min_by_key(|&(matched, server)| (Reverse(matched), load_rank(server)))?
         } else {
             self.owners.find(*prompt)?
         };
-        let share = found as f64 / prompts.size(*prompt).max(1) as f64;
-        (share > self.config.least_share).then_some(server)
+        let share = matched as f64 / prompts.size(*prompt).max(1) as f64;
+        (share > self.config.min_match).then_some(server)
     }
 }
 
@@ -170,41 +186,41 @@ impl Policy for CacheAware {
             capacity_gate,
             ..
         } = self.config;
-        let all = || candidates.eligible(capacity_gate);
-        let own = |server: u32| candidates.state(server).own;
-        let busy = |server: u32| {
+        let eligible = || candidates.eligible(capacity_gate);
+        let in_flight = |server: u32| candidates.state(server).own;
+        let load_rank = |server: u32| {
             (
-                own(server),
+                in_flight(server),
                 if prefers_fewer {
-                    self.had[server as usize]
+                    self.request_counts[server as usize]
                 } else {
                     0
                 },
             )
         };
-        let least = all().min_by_key(|&server| busy(server))?;
-        let most = all().map(own).max()?;
-        let is_uneven =
-            most - own(least) > difference && f64::from(most) > ratio * f64::from(own(least));
-        let closest = if is_uneven {
+        let least_loaded = eligible().min_by_key(|&server| load_rank(server))?;
+        let max_in_flight = eligible().map(in_flight).max()?;
+        let is_imbalanced =
+            max_in_flight - in_flight(least_loaded) > difference && f64::from(max_in_flight) > ratio * f64::from(in_flight(least_loaded));
+        let best_match = if is_imbalanced {
             None
         } else {
-            self.closest(all(), busy)
+            self.best_match(eligible(), load_rank)
         };
-        let Some(server) = closest else {
-            return Some(ServerId(least));
+        let Some(server) = best_match else {
+            return Some(ServerId(least_loaded));
         };
         if candidates.is_eligible(server, capacity_gate) {
             return Some(ServerId(server));
         }
         if !candidates.is_available(server) {
-            self.owners.forgotten[server as usize] += 1;
+            self.owners.generations[server as usize] += 1;
         }
-        all().next().map(ServerId)
+        eligible().next().map(ServerId)
     }
 
-    fn on_note(&mut self, note: &SignalMessage, _: Nanos) {
-        self.prompts.hear(note);
+    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
+        self.prompts.hear(signal);
     }
 
     fn ask(&mut self, prompt: u64) {
@@ -213,9 +229,9 @@ impl Policy for CacheAware {
 
     fn on_prompt(&mut self, server: ServerId, prompt: u64, begins: bool) {
         if begins {
-            self.had[server.0 as usize] += 1;
-            if !self.config.hears {
-                self.owners.keep(server.0, prompt);
+            self.request_counts[server.0 as usize] += 1;
+            if !self.config.uses_events {
+                self.owners.insert(server.0, prompt);
             }
         }
     }

@@ -1,41 +1,46 @@
-//! A policy of a program that uses this crate. `docs/custom-policy.md` is its guide.
+//! Policies that are defined outside this crate. See `docs/custom-policy.md` for a guide.
 
 use super::prelude::*;
 use super::registry::PolicyConfig;
 
+/// A policy that is defined outside this crate. Once registered, scenarios can use it by name like
+/// a built-in policy.
 #[derive(Debug)]
 pub struct CustomPolicy {
-    /// As in scenario files and results.
+    /// The name of the policy in scenario files and results.
     pub name: &'static str,
     /// One sentence for `lbsim list policies`.
     pub about: &'static str,
     pub(super) parameters: Box<dyn AnyParameters>,
 }
 
-/// Parameters of any type, which can be copied.
+/// [`Parameters`] that can be cloned behind a trait object.
 pub(super) trait AnyParameters: Parameters {
-    fn copy(&self) -> Box<dyn AnyParameters>;
+    fn clone_box(&self) -> Box<dyn AnyParameters>;
 }
 
 impl<P: Parameters + Clone + 'static> AnyParameters for P {
-    fn copy(&self) -> Box<dyn AnyParameters> {
+    fn clone_box(&self) -> Box<dyn AnyParameters> {
         Box::new(self.clone())
     }
 }
 
 impl CustomPolicy {
-    /// `parameters` are those of a scenario that sets none.
+    /// Creates a policy with this name and one-line description. `parameters` holds the default
+    /// settings.
     ///
     /// # Panics
-    /// If scenario files cannot use the name, or it is that of a built-in policy or preset.
+    ///
+    /// Panics if `name` is empty, contains anything but lowercase letters, digits and `_`, or is
+    /// the name of a built-in policy, preset or system.
     pub fn new(
         name: &'static str,
         about: &'static str,
         parameters: impl Parameters + Clone + 'static,
     ) -> Self {
-        let is_usable = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
         assert!(
-            !name.is_empty() && name.chars().all(is_usable),
+            !name.is_empty() && name.chars().all(is_allowed),
             "a policy cannot have the name `{name}`: use lower-case letters, digits and `_`"
         );
         assert!(
@@ -53,7 +58,7 @@ impl CustomPolicy {
 impl Clone for CustomPolicy {
     fn clone(&self) -> Self {
         Self {
-            parameters: self.parameters.copy(),
+            parameters: self.parameters.clone_box(),
             ..*self
         }
     }
@@ -82,7 +87,8 @@ mod tests {
         }
     }
 
-    /// The policies that a scenario has, with their parameters, or its first error.
+    /// Parses a scenario that may use the custom policy `mine`. On failure, returns the first error
+    /// as text.
     fn parse(text: &str, overrides: &[(String, String)]) -> Result<Scenario, String> {
         let custom = &[CustomPolicy::new("mine", "", MineConfig::default())];
         let read = &|_: &str| Err(String::new());
@@ -101,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn files_name_it_as_a_built_in_one() {
+    fn scenarios_use_a_custom_policy_like_a_built_in_one() {
         let rest = "name = \"x\"\nduration = \"1s\"\nexpect = { \"mine.success_rate\" = \"> 0\" }\n\
                     workload.arrivals.poisson.rate = \"1/s\"\n\
                     [[servers]]\ncount = 4\ncapacity = 1\nbacklog = 0\n\
@@ -146,7 +152,7 @@ mod tests {
                     &overrides
                 },
             );
-            let found = scenario.map(|scenario| {
+            let actual = scenario.map(|scenario| {
                 assert_eq!(
                     parse(&scenario.to_toml(), &[]).as_ref(),
                     Ok(&scenario),
@@ -157,7 +163,7 @@ mod tests {
                     policies.map(|policy| format!("{} {}", policy.name(), policy.params()));
                 policies.collect::<Vec<_>>().join(", ")
             });
-            assert_eq!(found.unwrap_or_else(|error| error), expected, "{policy}");
+            assert_eq!(actual.unwrap_or_else(|error| error), expected, "{policy}");
         }
     }
 }

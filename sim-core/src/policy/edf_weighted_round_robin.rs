@@ -1,45 +1,59 @@
-//! Envoy's weighted round robin: earliest deadline first, so that turns are evenly spread. O(log servers).
+//! Envoy's weighted round robin, which spreads turns evenly by earliest deadline first (EDF).
 //!
-//! Source: Envoy `ROUND_ROBIN` (`EdfLoadBalancerBase`, `EdfScheduler`). The server with the earliest deadline is
-//! selected, and its next deadline is `now + 1 / weight`, with the weight as it is at that moment; `now` is the latest
-//! deadline selected. Ties: first in, first out. A load balancer begins as if it had made a random number of selections.
+//! The server with the earliest deadline is selected. Its next deadline is `now + 1 / weight`,
+//! where `now` is the latest deadline selected so far and the weight is the current one. Ties are
+//! first in, first out. A load balancer starts as if it had already made a random number of
+//! selections.
 //!
-//! With reported weights the schedule is rebuilt at each update, as in Envoy. Envoy also rebuilds it when the health of
-//! a server changes; here ineligible servers lose their turns. After some lost turns, one scan finds the eligible
-//! server with the earliest deadline, O(servers). A server that was ineligible for long has one old turn, not all that
-//! it missed.
+//! With reported weights, the schedule is rebuilt at each update, as in Envoy. Envoy also rebuilds
+//! it when a server's health changes; here an ineligible server loses its turn instead. After
+//! several lost turns in a row, an O(servers) scan finds the eligible server with the earliest
+//! deadline. A server that was ineligible for a long time gets one overdue turn, not all that it
+//! missed.
 //!
-//! Traefik has the same schedule, but servers with equal deadlines have their turns as they lie in its heap: in another
-//! order in each round.
+//! Traefik uses the same schedule, but servers with equal deadlines take turns in the order of its
+//! binary heap, which differs from round to round.
+//!
+//! Cost: O(log servers). Source: Envoy `ROUND_ROBIN` (`EdfLoadBalancerBase`, `EdfScheduler`).
 
 use super::prelude::*;
 use super::weights::{Weights, WeightsConfig};
 use crate::base::rng::mix;
 use crate::base::tournament::Tournament;
 
-/// Most selections before a random start: Envoy.
-const START_MAX: u32 = 429_496_729;
+/// Envoy's limit on the number of selections that a random start skips.
+const MAX_SKIPPED_SELECTIONS: u32 = 429_496_729;
 
 settings! {
+    /// Settings of the `edf_weighted_round_robin` policy.
     pub struct EdfWeightedRoundRobinConfig {
+        /// Where the weights come from.
         .. weights: WeightsConfig = WeightsConfig::default();
+        /// The start point, tie-breaking and capacity gate of the schedule.
         .. schedule: ScheduleConfig = ScheduleConfig::default();
     }
 
+    /// Settings of an earliest-deadline-first schedule.
     #[derive(Copy, Eq)]
     pub struct ScheduleConfig {
-        /// Each node starts at a random place of the schedule. false: nodes move in step. early: before all servers
-        /// had a turn, so with the heavy ones, as Envoy up to 1.29.
+        /// Start each load balancer at a random point of the schedule. If false, all load balancers
+        /// move in lockstep. `early`: start within the first round, which favors heavy servers, as
+        /// in Envoy up to 1.29.
         "random_start" => random_start: Option<bool> = Some(true), Or("early", Flag);
-        /// Order of servers whose turns come at the same time. first_in: always the same, as Envoy. heap: another one in each
-        /// round, as Traefik, so that no server always follows the same other one.
+        /// Order of servers with equal deadlines. `first_in`: the same in every round, as in Envoy.
+        /// `heap`: different in each round, as in Traefik, so that a server does not always follow
+        /// the same one.
         "ties" => ties: TurnTies = TurnTies::FirstIn, OneOf;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 
+    /// The order of servers with equal deadlines.
     #[derive(Copy, Eq)]
     pub enum TurnTies {
+        /// In the order in which they were scheduled, as in Envoy.
         "first_in" => FirstIn;
+        /// In the order of a binary heap, which differs from round to round, as in Traefik.
         "heap" => Heap;
     }
 }
@@ -53,9 +67,9 @@ impl Parameters for EdfWeightedRoundRobinConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
         boxed(Schedule::new(
-            fleet,
+            context,
             &self.weights,
             self.schedule,
             0.0,
@@ -64,22 +78,25 @@ impl Parameters for EdfWeightedRoundRobinConfig {
     }
 }
 
+/// An earliest-deadline-first schedule over the servers of one load balancer.
 #[derive(Debug)]
 pub struct Schedule {
     weights: Weights,
     edf: Edf,
-    /// In place of `edf`, if ties are as in a heap.
-    heap: Heap,
+    /// Used instead of `edf` with `ties = "heap"`.
+    heap: GoHeap,
     config: ScheduleConfig,
     /// Decides where the schedule starts. As in Envoy, it is the same whenever the schedule is rebuilt.
     seed: u32,
-    /// At a server's turn its weight is divided by `(own in-flight requests + 1)` to this power.
+    /// At a server's turn, its weight is divided by `(in_flight + 1)` to this power.
     bias: f64,
 }
 
 impl Schedule {
+    /// Creates a schedule, which is filled at the first selection. A `bias` of 0 gives plain
+    /// weighted round robin.
     pub fn new(
-        fleet: &Fleet,
+        context: &Fleet,
         weights: &WeightsConfig,
         config: ScheduleConfig,
         bias: f64,
@@ -90,11 +107,11 @@ impl Schedule {
         } else {
             stream.next_u32()
         };
-        let weights = Weights::new(fleet, weights);
+        let weights = Weights::new(context, weights);
         Self {
             weights,
             edf: Edf::new(&[], 0),
-            heap: Heap::default(),
+            heap: GoHeap::default(),
             config,
             seed,
             bias,
@@ -112,37 +129,37 @@ impl Policy for Schedule {
             seed,
             bias,
         } = self;
-        let in_heap = config.ties == TurnTies::Heap;
+        let uses_heap = config.ties == TurnTies::Heap;
         if weights.update(candidates) {
             weights.fill_with_median();
-            let all: Vec<f64> = (0..weights.members.len)
-                .map(|place| weights.at(place))
+            let by_position: Vec<f64> = (0..weights.members.len)
+                .map(|position| weights.at(position))
                 .collect();
-            if in_heap {
-                *heap = Heap::new(&all, *seed);
+            if uses_heap {
+                *heap = GoHeap::new(&by_position, *seed);
             }
-            let most = if config.random_start.is_none() {
+            let skip_limit = if config.random_start.is_none() {
                 weights.members.len
             } else {
-                START_MAX
+                MAX_SKIPPED_SELECTIONS
             };
-            *edf = Edf::new(&all, seed.checked_rem(most).unwrap_or(0));
+            *edf = Edf::new(&by_position, seed.checked_rem(skip_limit).unwrap_or(0));
         }
-        let server = |place| weights.members.server(place);
-        let weight = |place| {
-            let weight = weights.at(place) * candidates.weight_share(server(place));
+        let server = |position| weights.members.server(position);
+        let weight = |position| {
+            let weight = weights.at(position) * candidates.weight_share(server(position));
             if *bias == 0.0 {
                 return weight;
             }
-            weight / libm::pow(f64::from(candidates.state(server(place)).own) + 1.0, *bias)
+            weight / libm::pow(f64::from(candidates.state(server(position)).own) + 1.0, *bias)
         };
-        let is_eligible = |place| candidates.is_eligible(server(place), config.capacity_gate);
-        let picked = if in_heap {
+        let is_eligible = |position| candidates.is_eligible(server(position), config.capacity_gate);
+        let picked = if uses_heap {
             heap.pick(weight, is_eligible)
         } else {
             edf.pick(weight, is_eligible)
         };
-        picked.map(|place| ServerId(server(place)))
+        picked.map(|position| ServerId(server(position)))
     }
 
     fn on_note(&mut self, note: &SignalMessage, at_ns: Nanos) {
@@ -150,16 +167,19 @@ impl Policy for Schedule {
     }
 }
 
-/// The servers by deadline, in units of one over weight, and order of entry.
+/// Envoy's scheduler: servers ordered by deadline, then by when they were scheduled. Time is in
+/// units of `1 / weight`.
 #[derive(Debug)]
 struct Edf {
     order: Tournament,
     now: f64,
+    /// The sequence number of the next entry.
     entries: f64,
 }
 
 impl Edf {
-    /// Servers `0..n` with these weights, above 0, after so many selections.
+    /// Creates the schedule for servers `0..n` with these positive weights, as it is after
+    /// `selections` selections.
     fn new(weights: &[f64], selections: u32) -> Self {
         let order = Tournament::new(weights.len());
         let mut edf = Self {
@@ -168,32 +188,33 @@ impl Edf {
             entries: 1.0,
         };
         let time = f64::from(selections) / weights.iter().sum::<f64>();
-        let mut left = selections;
+        let mut remaining = selections;
         for (server, weight) in (0..).zip(weights) {
-            // The turns before `time`: rounding must not add one.
+            // Count the turns strictly before `time`; rounding must not add one.
             let turns = (time * weight).floor();
             let turns = if turns / weight < time {
                 turns
             } else {
                 (turns - 1.0).max(0.0)
             };
-            left = left.saturating_sub(turns as u32);
+            remaining = remaining.saturating_sub(turns as u32);
             let last = turns / weight;
             edf.now = edf.now.max(last);
-            // Of equal deadlines that of the longest turn was entered first.
+            // Among equal deadlines, the server with the earliest previous turn comes first.
             edf.order
                 .set(server, Some(((turns + 1.0) / weight, last - time)));
         }
-        while left > 0
+        while remaining > 0
             && edf
                 .pick(|server| weights[server as usize], |_| true)
                 .is_some()
         {
-            left -= 1;
+            remaining -= 1;
         }
         edf
     }
 
+    /// Selects the next eligible server. Ineligible servers before it lose their turns.
     fn pick(
         &mut self,
         weight: impl Fn(u32) -> f64,
@@ -201,7 +222,7 @@ impl Edf {
     ) -> Option<u32> {
         for _ in 0..BLIND_DRAWS {
             let (server, _) = self.order.first()?;
-            self.pass(server, weight(server));
+            self.reschedule(server, weight(server));
             if is_eligible(server) {
                 return Some(server);
             }
@@ -210,12 +231,12 @@ impl Edf {
         let eligible = turns.filter(|&(_, server)| is_eligible(server));
         let (_, server) =
             eligible.reduce(|first, other| if other < first { other } else { first })?;
-        self.pass(server, weight(server));
+        self.reschedule(server, weight(server));
         Some(server)
     }
 
-    /// Gives a server its next turn.
-    fn pass(&mut self, server: u32, weight: f64) {
+    /// Schedules the server's next turn.
+    fn reschedule(&mut self, server: u32, weight: f64) {
         let (deadline, _) = self.order.at(server).unwrap_or_default();
         self.now = self.now.max(deadline);
         self.order
@@ -224,12 +245,14 @@ impl Edf {
     }
 }
 
-/// Deadlines and servers in a binary heap, as Go's `container/heap` orders them.
+/// Traefik's scheduler: pairs of deadline and server in a binary heap that orders ties exactly like
+/// Go's `container/heap`.
 #[derive(Debug, Default)]
-struct Heap(Vec<(f64, u32)>);
+struct GoHeap(Vec<(f64, u32)>);
 
-impl Heap {
-    /// Servers `0..n` with these weights, entered in an order that depends on the seed; 0: in their own.
+impl GoHeap {
+    /// Creates the heap for servers `0..n` with these weights. They are inserted in an order
+    /// shuffled by `seed`, or in ID order if it is 0.
     fn new(weights: &[f64], seed: u32) -> Self {
         let mut order: Vec<u32> = (0..weights.len() as u32).collect();
         if seed > 0 {
@@ -268,7 +291,7 @@ impl Heap {
         first
     }
 
-    /// Turns of ineligible servers are lost.
+    /// Selects the next eligible server. Ineligible servers before it lose their turns.
     fn pick(
         &mut self,
         weight: impl Fn(u32) -> f64,
@@ -292,10 +315,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// From a port of `container/heap` and `wrr.go` to Python.
+    /// The expected orders come from a Python port of Go's `container/heap` and Traefik's `wrr.go`.
     #[test]
     fn turns_in_a_heap_change_their_order() {
-        let mut heap = Heap::new(&[1.0; 10], 0);
+        let mut heap = GoHeap::new(&[1.0; 10], 0);
         let turns: Vec<_> = (0..30)
             .filter_map(|_| heap.pick(|_| 1.0, |_| true))
             .collect();
@@ -307,7 +330,8 @@ mod tests {
     }
 
     proptest! {
-        /// Against a list without a tree: weights change, and servers are ineligible, often many at once.
+        /// Compares with an unsorted list while weights change and servers, often many, become
+        /// ineligible.
         #[test]
         fn the_earliest_deadline_is_selected(
             mut weights in proptest::collection::vec(
@@ -315,7 +339,7 @@ mod tests {
             changes in proptest::collection::vec((0_usize..40, 0.1_f64..9.0, 0_u32..3), 1..60),
         ) {
             let mut edf = Edf::new(&weights, 0);
-            // Deadline, number of entry and server.
+            // Each entry is a deadline, a sequence number and a server.
             let turn = |(server, weight): (usize, &f64)| (1.0 / weight, server, server);
             let mut list: Vec<_> = weights.iter().enumerate().map(turn).collect();
             let n = weights.len();
@@ -349,9 +373,9 @@ mod tests {
         }
     }
 
-    /// Weights without equal deadlines: Envoy may order these in another way.
+    /// The weights avoid equal deadlines, which Envoy may order differently.
     #[test]
-    fn a_start_after_some_selections_is_as_if_they_had_been_made() {
+    fn skipping_selections_equals_making_them() {
         let weights = [1.0, 2.317, 5.713, 0.931];
         let select = |edf: &mut Edf| edf.pick(|server| weights[server as usize], |_| true);
         let mut plain = Edf::new(&weights, 0);

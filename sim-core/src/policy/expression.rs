@@ -1,7 +1,9 @@
-//! A policy that a scenario writes itself: the server with the lowest value of an expression.
+//! A policy that is written in the scenario: selects the server with the lowest value of an
+//! arithmetic expression. `docs/custom-policy.md` describes the syntax.
 //!
-//! O(log servers): a value is worked out again only when there are news of its server. `age_ms` changes without any:
-//! O(servers). With `choices` O(choices).
+//! Cost: O(log servers), because a server's value is recomputed only when its state changes. An
+//! expression that uses `age_ms` changes continuously and costs O(servers). With `choices`, the
+//! cost is O(choices).
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
@@ -26,24 +28,29 @@ const VARIABLES: [&str; 7] = [
     "capacity",
     "same_zone",
 ];
-/// Those that only heartbeats tell.
-const REPORTED: [&str; 3] = ["load", "latency_ms", "age_ms"];
+/// The variables that need heartbeats.
+const HEARTBEAT_VARIABLES: [&str; 3] = ["load", "latency_ms", "age_ms"];
 const FUNCTIONS: [&str; 7] = ["min", "max", "abs", "floor", "sqrt", "ln", "exp"];
 
 settings! {
+    /// Settings of the `expression` policy.
     pub struct ExpressionConfig {
-        /// The server with the lowest value gets the request. Of a server: active (own open requests), load (all, as
-        /// reported), latency_ms (as reported), age_ms (of the report), weight, capacity, same_zone (1 or 0). With this
-        /// key [policy.NAME] may have any name.
+        /// Expression to evaluate for each server; the lowest value gets the request. Variables:
+        /// `active` (this load balancer's in-flight requests), `load` (all requests, based on
+        /// heartbeats), `latency_ms` (as reported), `age_ms` (age of the last heartbeat), `weight`,
+        /// `capacity` and `same_zone` (1 or 0). A [policy.NAME] table with this key can have any
+        /// name.
         "lowest" => lowest: Expression = Expression::new("(active + 1) / weight").expect("it is valid"),
             Special {
                 unit: "",
                 range_text: "an expression",
                 read: Expression::read,
-                write: |own| Written::text(own.text),
+                write: |expression| Written::text(expression.text),
             };
-        /// So many servers are drawn at random and compared. Fewer: less of a herd where reports are old.
+        /// Number of random servers compared for each request. Fewer choices reduce herding when
+        /// heartbeats are stale.
         "choices" => choices: Option<u32> = None, Or("all", count(1..=1_000).of("servers"));
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -51,43 +58,43 @@ settings! {
 impl Parameters for ExpressionConfig {
     fn needs(&self) -> Needs {
         Needs {
-            heartbeats: self.lowest.is_reported,
+            heartbeats: self.lowest.needs_heartbeats,
             ..Needs::default()
         }
     }
 
     fn growth(&self) -> Growth {
-        if self.lowest.ages && self.choices.is_none() {
+        if self.lowest.uses_age && self.choices.is_none() {
             Growth::Linear
         } else {
             Growth::Small
         }
     }
 
-    fn build(&self, fleet: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
-        let is_ranked = self.choices.is_none() && !self.lowest.ages;
+    fn build(&self, context: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
+        let is_ranked = self.choices.is_none() && !self.lowest.uses_age;
         let zones = |zones: &Zones| (zones.of_servers.clone(), zones.of_nodes[node.0 as usize]);
-        let (weights, quantum_ns) = (Arc::clone(&fleet.weights), fleet.ticks.quantum_ns);
-        boxed(Lowest {
+        let (weights, quantum_ns) = (Arc::clone(&context.weights), context.ticks.quantum_ns);
+        boxed(ExpressionPolicy {
             config: self.clone(),
-            known: Known {
+            inputs: StaticInputs {
                 weights,
-                zones: fleet.zones.as_ref().map(zones),
+                zones: context.zones.as_ref().map(zones),
                 quantum_ns,
             },
-            ranking: is_ranked.then(|| Ranking::new(fleet, Winner::First)),
-            // Each load balancer begins in an order of its own.
-            turns: (0..fleet.servers)
+            ranking: is_ranked.then(|| Ranking::new(context, Winner::First)),
+            // Random initial values give each load balancer a different tie-breaking order.
+            last_used: (0..fleet.servers)
                 .map(|_| stream.next_u32().into())
                 .collect(),
-            turn: u32::MAX.into(),
+            sequence: u32::MAX.into(),
             drawn: Vec::new(),
-            values: vec![
+            cached_values: vec![
                 [None; 2];
-                if self.lowest.ages {
+                if self.lowest.uses_age {
                     0
                 } else {
-                    fleet.servers as usize
+                    context.servers as usize
                 }
             ],
         })
@@ -95,28 +102,31 @@ impl Parameters for ExpressionConfig {
 }
 
 #[derive(Debug)]
-struct Lowest {
+struct ExpressionPolicy {
     config: ExpressionConfig,
-    known: Known,
+    inputs: StaticInputs,
+    /// The servers ordered by value, unless they are sampled or the expression uses `age_ms`.
     ranking: Option<Ranking>,
-    /// The number of the last request to each server: of equal ones the one that has waited longest wins.
-    turns: Vec<u64>,
-    turn: u64,
+    /// The sequence number of the last request to each server. The least recently used server wins
+    /// a tie.
+    last_used: Vec<u64>,
+    sequence: u64,
     drawn: Vec<ServerId>,
-    /// Of each server the last value for an even and an odd number of own requests: most servers go back and forth between two.
-    values: Vec<[Option<(ServerState, f64)>; 2]>,
+    /// Each server's last state and value, for even and for odd in-flight counts. Two entries
+    /// suffice because most servers alternate between two counts.
+    cached_values: Vec<[Option<(ServerState, f64)>; 2]>,
 }
 
-/// What views do not hold.
+/// The inputs of an expression that are not part of the view.
 #[derive(Debug)]
-struct Known {
+struct StaticInputs {
     weights: Arc<[f64]>,
-    /// Of each server, and of the load balancer.
+    /// The zone of each server and the zone of this load balancer.
     zones: Option<(Arc<[u8]>, u8)>,
     quantum_ns: Nanos,
 }
 
-impl Known {
+impl StaticInputs {
     #[inline]
     fn variable(&self, name: &str, candidates: &Candidates<'_>, server: u32) -> Option<f64> {
         let state = candidates.state(server);
@@ -133,22 +143,22 @@ impl Known {
             "same_zone" => self
                 .zones
                 .as_ref()
-                .is_none_or(|(of, home)| of[server as usize] == *home)
+                .is_none_or(|(server_zones, home)| server_zones[server as usize] == *home)
                 .into(),
             _ => return None,
         })
     }
 }
 
-impl Policy for Lowest {
+impl Policy for ExpressionPolicy {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let Self {
             config,
-            known,
+            inputs,
             ranking,
-            turns,
+            last_used,
             drawn,
-            values,
+            cached_values,
             ..
         } = self;
         let gate = config.capacity_gate;
@@ -156,18 +166,18 @@ impl Policy for Lowest {
             let value = || {
                 config
                     .lowest
-                    .value(|name| known.variable(name, candidates, server))
+                    .value(|name| inputs.variable(name, candidates, server))
             };
             let state = *candidates.state(server);
-            let value = match values
+            let value = match cached_values
                 .get_mut(server as usize)
-                .map(|own| &mut own[state.own as usize % 2])
+                .map(|cache| &mut cache[state.own as usize % 2])
             {
                 Some(Some((before, value))) if *before == state => *value,
                 Some(last) => last.insert((state, value())).1,
                 None => value(),
             };
-            (value, turns[server as usize])
+            (value, last_used[server as usize])
         };
         if let Some(ranking) = ranking {
             return ranking.choose(candidates, gate, stream, |server, _| key(server));
@@ -183,11 +193,11 @@ impl Policy for Lowest {
                 }
             }
         }
-        let mut least = Least::default();
+        let mut best = Least::default();
         for &ServerId(server) in &*drawn {
-            least.offer(key(server), server, None);
+            best.offer(key(server), server, None);
         }
-        least.server()
+        best.server()
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
@@ -195,27 +205,28 @@ impl Policy for Lowest {
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        self.turn += 1;
-        self.turns[server.index()] = self.turn;
+        self.sequence += 1;
+        self.last_used[server.index()] = self.sequence;
         if let Some(watch) = self.watch() {
             watch.note(server);
         }
     }
 }
 
-/// An expression, compiled.
+/// A compiled expression.
 #[derive(Clone, Copy)]
 pub struct Expression {
     text: &'static str,
-    /// Each evaluation clears the stack, so it is small.
+    /// The evaluation stack has only 12 entries, because each evaluation clears it.
     program: Program<'static, 'static, Real, 12>,
-    is_reported: bool,
-    ages: bool,
+    needs_heartbeats: bool,
+    uses_age: bool,
 }
 
 impl Expression {
     fn new(text: &str) -> Result<Self, Error> {
-        // A program borrows its code. Drills and the page read one text many times: it takes room once.
+        // A program borrows its code, which is therefore leaked. Drills and the web page parse the
+        // same text many times, so cache it to leak only once.
         static COMPILED: Mutex<BTreeMap<&str, Expression>> = Mutex::new(BTreeMap::new());
         let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = compiled.get(text) {
@@ -223,8 +234,9 @@ impl Expression {
         }
         let code = || vec![Instruction::default(); text.len() + 1];
         nanoexpr::compile::<Real, 12>(text, &mut code())?;
-        // Names are looked up when they are reached. With sums in place of conditions all are, at the same places.
-        let sums = text
+        // Names are resolved only when evaluation reaches them. Replacing conditionals with
+        // additions of the same length reaches every name and keeps the error spans valid.
+        let branchless = text
             .replace(['?', ':'], "+")
             .replace("&&", "+ ")
             .replace("||", "+ ");
@@ -234,37 +246,38 @@ impl Expression {
                 .push(*VARIABLES.iter().find(|known| **known == name)?);
             Some(Real(1.0))
         };
-        nanoexpr::evaluate_with(&sums, &(Variables(variable), Mathematics))?;
+        nanoexpr::evaluate_with(&branchless, &(Variables(variable), MathFunctions))?;
         let (text, used) = (lasting(text), used.take());
         let program = nanoexpr::compile(text, code().leak())?;
-        let is_reported = used.iter().any(|name| REPORTED.contains(name));
+        let needs_heartbeats = used.iter().any(|name| HEARTBEAT_VARIABLES.contains(name));
         let new = Self {
             text,
             program,
-            is_reported,
-            ages: used.contains(&"age_ms"),
+            needs_heartbeats,
+            uses_age: used.contains(&"age_ms"),
         };
         compiled.insert(text, new);
         Ok(new)
     }
 
+    /// Reads an expression from a scenario, and reports any error at its position in the text.
     fn read(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Self> {
         let text = text(reader, item)?;
         let Error { kind, span } = match Self::new(&text) {
             Ok(expression) => return Some(expression),
             Err(error) => error,
         };
-        let mut place = item.node.place.clone();
-        // Without escapes the text stands there as it is, in quotes or not.
-        if let Some(quotes @ (0 | 2)) = place.span.len().checked_sub(text.len())
+        let mut location = item.node.place.clone();
+        // Narrow the span only if the file has the text verbatim, without escape sequences.
+        if let Some(quotes @ (0 | 2)) = location.span.len().checked_sub(text.len())
             && span.start < span.end
         {
-            let start = place.span.start + quotes / 2;
-            place.span = start + span.start..start + span.end;
+            let start = location.span.start + quotes / 2;
+            location.span = start + span.start..start + span.end;
         }
         let word = text.get(span.start..span.end).unwrap_or_default();
         let names = |known: &[&str]| (known.join(", "), nearest(word, known).map(str::to_owned));
-        let (allowed, meant) = match kind {
+        let (allowed, suggestion) = match kind {
             ErrorKind::UnknownVariable => names(&VARIABLES),
             ErrorKind::UnknownFunction => names(&FUNCTIONS),
             ErrorKind::ArgumentCount | ErrorKind::TooManyArguments => {
@@ -276,17 +289,18 @@ impl Expression {
                 None,
             ),
         };
-        let error = reader.refuse_at(&item.path, Some(&place), kind.description());
+        let error = reader.refuse_at(&item.path, Some(&location), kind.description());
         error.allowed = Some(allowed);
-        error.fix = meant.map(|meant| format!("did you mean `{meant}`?"));
+        error.fix = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
         None
     }
 
+    /// Evaluates the expression. An error or NaN yields infinity, so that the server comes last.
     #[inline]
     fn value(&self, variable: impl Fn(&str) -> Option<f64>) -> f64 {
         let variables = Variables(|name: &str| variable(name).map(Real));
         self.program
-            .evaluate(&(variables, Mathematics))
+            .evaluate(&(variables, MathFunctions))
             .map_or(f64::INFINITY, Real::ordered)
     }
 }
@@ -303,12 +317,13 @@ impl std::fmt::Debug for Expression {
     }
 }
 
-/// Numbers with which no operation fails, and each gives the same on every platform.
+/// A number type whose arithmetic never fails and gives identical results on every platform.
 #[derive(Clone, Copy, Default)]
 struct Real(f64);
 
 impl Real {
-    /// What is no number counts as infinity. Its sign differs between platforms.
+    /// Returns the value with NaN replaced by infinity, because the sign of NaN differs between
+    /// platforms.
     const fn ordered(self) -> f64 {
         if self.0.is_nan() {
             f64::INFINITY
@@ -354,12 +369,12 @@ impl Number for Real {
     }
 }
 
-/// The [`FUNCTIONS`].
-struct Mathematics;
+/// Implements the [`FUNCTIONS`] that expressions can call.
+struct MathFunctions;
 
-impl Context<Real> for Mathematics {
+impl Context<Real> for MathFunctions {
     fn call(&self, name: &str, arguments: &[Real]) -> Option<Result<Real, ErrorKind>> {
-        // Of 0 and -0 `min` may give either.
+        // Adding 0.0 turns -0 into 0; otherwise `min` and `max` could return either.
         let all = arguments.iter().map(|argument| argument.ordered() + 0.0);
         Some(Ok(Real(match (name, arguments) {
             ("min", [_, _, ..]) => all.fold(f64::INFINITY, f64::min),
@@ -385,7 +400,7 @@ mod tests {
     use crate::policy::tests::{candidates, view};
 
     #[test]
-    fn values_are_those_of_the_server_and_no_number_is_infinity() {
+    fn expressions_read_server_state_and_treat_nan_as_infinity() {
         let mut view = view(2, 4);
         view.states[ServerId(1)].own = 2;
         let report = Report {
@@ -401,7 +416,7 @@ mod tests {
             ..report
         });
         let zones = Some((Arc::from([0, 1]), 0));
-        let known = Known {
+        let inputs = StaticInputs {
             weights: Arc::from([1.0, 4.0]),
             zones,
             quantum_ns: MILLISECOND,
@@ -423,7 +438,7 @@ mod tests {
             ("min(sqrt(-1), 3) + (max(ln(-1), 3) > 1e300)", 4.0),
         ]) {
             let expression = Expression::new(text).expect(text);
-            let found = expression.value(|name| known.variable(name, &candidates, 1));
+            let actual = expression.value(|name| inputs.variable(name, &candidates, 1));
             assert_eq!(found.to_bits(), expected.to_bits(), "{text}: {found}");
         }
     }

@@ -1,27 +1,31 @@
-//! The fallback server, for a request for which none is eligible.
+//! Selects a fallback server when no server is eligible (`on_no_server = "least_bad"`).
 //!
-//! Among the servers that are available but full, otherwise among all known servers that are not leaving, the one
-//! with the lowest estimated load per slot; ties at random. In a large fleet `DRAWS` random servers stand for all,
-//! unless none of them will do.
+//! Servers that are available but full are preferred, then all other known servers that are not
+//! draining or leaving. Within a group, the lowest estimated load relative to capacity wins, and
+//! ties are broken at random.
 
 use super::prelude::*;
 use super::two_choices::Least;
 use super::view::View;
 use super::view::barred::Reasons;
 
-const DRAWS: usize = 64;
+/// In a larger fleet, only this many random servers are compared. All servers are scanned only if
+/// none of the sample can be used.
+const SAMPLE_SIZE: usize = 64;
 
+/// Returns the fallback server, or `None` if every server is unknown, draining or leaving.
 pub fn choose(view: &View, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-    if candidates.choosable() as usize > DRAWS {
-        let drawn = [(); DRAWS].map(|()| candidates.draw(stream));
-        if let Some(server) = best(view, candidates, drawn.into_iter(), stream) {
+    if candidates.choosable() as usize > SAMPLE_SIZE {
+        let drawn = [(); SAMPLE_SIZE].map(|()| candidates.draw(stream));
+        if let Some(server) = select_best(view, candidates, drawn.into_iter(), stream) {
             return Some(server);
         }
     }
-    best(view, candidates, candidates.servers(), stream)
+    select_best(view, candidates, candidates.servers(), stream)
 }
 
-fn best(
+/// Returns the best fallback among `servers`.
+fn select_best(
     view: &View,
     candidates: &Candidates<'_>,
     servers: impl Iterator<Item = u32>,

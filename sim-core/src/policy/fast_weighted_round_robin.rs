@@ -1,12 +1,16 @@
-//! HAProxy's `balance roundrobin`: weighted turns at fixed distances. O(log servers).
+//! HAProxy's `balance roundrobin`: weighted round robin with evenly spaced turns.
 //!
-//! Source: HAProxy `src/lb_fwrr.c`, "fast weighted round robin". Each selection is a step. After its turn a server is due
-//! again `sum of weights / weight` steps later, rounded down; what is lost by rounding is carried over. The server that
-//! has been due for longest is next. While nobody is due, those that have had no turn in this round are, heavy ones
-//! first, then in the order in which they ended the last round: at first that of the file. A round has 16 steps a unit of
-//! weight. Five servers of weight 2 and five of weight 1 give 0 1 2 3 4 5 6 0 1 2 3 4 7 8 9.
+//! Each selection is one *step*, and a *round* has 16 steps per unit of weight. After its turn, a
+//! server is due again `total weight / weight` steps later, rounded down, with the remainder
+//! carried over. The server that has been due longest goes next. If none is due, a server that has
+//! had no turn in this round goes next: the heaviest first, then in the order in which they
+//! finished the previous round, or initially in file order. Five servers of weight 2 and five of
+//! weight 1 give 0 1 2 3 4 5 6 0 1 2 3 4 7 8 9.
 //!
-//! Servers that become eligible have had no turn. HAProxy places them elsewhere in the round.
+//! A server that becomes eligible counts as having had no turn. HAProxy inserts it elsewhere in the
+//! round.
+//!
+//! Cost: O(log servers). Source: HAProxy `src/lb_fwrr.c` ("fast weighted round robin").
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -14,13 +18,16 @@ use std::collections::BinaryHeap;
 use super::prelude::*;
 use super::ranking::Watch;
 
-/// Steps of a round for each unit of weight.
-const STEPS: f64 = 16.0;
-/// Of several servers that are due at the same step, heavier ones are first.
-const WEIGHT_MAX: f64 = 256.0;
+/// Steps in a round per unit of weight.
+const STEPS_PER_WEIGHT: f64 = 16.0;
+/// HAProxy's highest weight. Queue keys are scaled by it, so that the heavier of two servers that
+/// are due at the same step comes first.
+const MAX_WEIGHT: f64 = 256.0;
 
 settings! {
+    /// Settings of the `fast_weighted_round_robin` policy.
     pub struct FastWeightedRoundRobinConfig {
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -30,19 +37,20 @@ impl Parameters for FastWeightedRoundRobinConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let weights = || fleet.weights.iter().copied().filter(|weight| *weight > 0.0);
-        let least = weights().fold(WEIGHT_MAX, f64::min);
-        // HAProxy's weights are whole numbers. A round would have too few steps for smaller ones.
-        let scale = (WEIGHT_MAX / weights().fold(1.0, f64::max))
-            .min(1.0 / least)
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let weights = || context.weights.iter().copied().filter(|weight| *weight > 0.0);
+        let lightest = weights().fold(MAX_WEIGHT, f64::min);
+        // HAProxy's weights are whole numbers. Scale up smaller ones, or a round would be too
+        // short.
+        let scale = (MAX_WEIGHT / weights().fold(1.0, f64::max))
+            .min(1.0 / lightest)
             .max(1.0);
         boxed(FastWeightedRoundRobin {
             capacity_gate: self.capacity_gate,
             watch: Watch::default(),
             round: Round {
-                weights: fleet.weights.iter().map(|weight| weight * scale).collect(),
-                places: vec![Place::default(); fleet.servers as usize],
+                weights: context.weights.iter().map(|weight| weight * scale).collect(),
+                positions: vec![Position::default(); context.servers as usize],
                 ..Round::default()
             },
         })
@@ -64,7 +72,7 @@ impl Policy for FastWeightedRoundRobin {
             round,
         } = self;
         watch.update(candidates, |server| {
-            round.enter(server, candidates.is_eligible(server, *capacity_gate))
+            round.set_eligible(server, candidates.is_eligible(server, *capacity_gate))
         });
         round
             .next(|server| candidates.weight_share(server))
@@ -76,61 +84,62 @@ impl Policy for FastWeightedRoundRobin {
     }
 }
 
-/// Keys with numbers of entries and servers, the lowest first.
+/// A min-heap of (key, entry number, server). Outdated entries are dropped lazily.
 type Queue = BinaryHeap<Reverse<(u64, u64, u32)>>;
 
+/// The place of one server in the round.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place {
-    /// Number of its entry in a queue; 0 if the server takes no part.
+struct Position {
+    /// The number of the server's current queue entry, or 0 if it is not eligible.
     entry: u64,
-    /// The step at which it is due.
+    /// The step at which the server is due.
     due: f64,
-    /// What rounding has taken from `due`, times the weight.
-    rest: f64,
+    /// The accumulated rounding remainder of `due`, multiplied by the weight.
+    remainder: f64,
 }
 
 #[derive(Debug, Default)]
 struct Round {
     weights: Vec<f64>,
-    /// By server.
-    places: Vec<Place>,
-    /// Weight of the servers that take part.
+    /// Indexed by server ID.
+    positions: Vec<Position>,
+    /// Total weight of the eligible servers.
     total: f64,
     step: f64,
     entries: u64,
-    /// Servers by the step at which they are due.
+    /// Servers that have further turns in this round, ordered by the step at which they are due.
     due: Queue,
-    /// Servers without a turn in this round, the heaviest first.
-    fresh: Queue,
-    /// Servers without a further turn in this round, the heaviest first.
+    /// Servers that have had no turn in this round, heaviest first.
+    unserved: Queue,
+    /// Servers that have finished this round, heaviest first.
     done: Queue,
 }
 
 impl Round {
-    /// Lets a server take part or not. Returns whether it did otherwise.
-    fn enter(&mut self, server: u32, is_in: bool) -> bool {
-        let place = &mut self.places[server as usize];
-        if (place.entry > 0) == is_in {
+    /// Adds a server to the round or removes it. Returns whether that was a change.
+    fn set_eligible(&mut self, server: u32, is_eligible: bool) -> bool {
+        let position = &mut self.positions[server as usize];
+        if (position.entry > 0) == is_eligible {
             return false;
         }
         let weight = self.weights[server as usize];
-        if is_in {
+        if is_eligible {
             self.entries += 1;
-            place.entry = self.entries;
+            position.entry = self.entries;
             self.total += weight;
-            self.fresh
+            self.unserved
                 .push(Reverse((!weight.to_bits(), self.entries, server)));
         } else {
-            place.entry = 0;
+            position.entry = 0;
             self.total -= weight;
         }
         true
     }
 
-    /// The lowest key, without outdated entries.
-    fn first(queue: &mut Queue, places: &[Place]) -> Option<u64> {
+    /// Drops outdated entries from the top of `queue`, and returns the lowest remaining key.
+    fn first(queue: &mut Queue, positions: &[Position]) -> Option<u64> {
         while let Some(&Reverse((key, entry, server))) = queue.peek() {
-            if places[server as usize].entry == entry {
+            if positions[server as usize].entry == entry {
                 return Some(key);
             }
             queue.pop();
@@ -138,53 +147,54 @@ impl Round {
         None
     }
 
-    /// The next server. `share` is the part of its weight that a server has now.
-    fn next(&mut self, share: impl Fn(u32) -> f64) -> Option<u32> {
+    /// Selects the next server. `slow_start_factor` returns the fraction of its weight that a
+    /// server has now.
+    fn next(&mut self, slow_start_factor: impl Fn(u32) -> f64) -> Option<u32> {
         let Self {
-            places,
+            positions,
             due,
-            fresh,
+            unserved,
             done,
             ..
         } = self;
-        let is_over = Self::first(due, places).is_none() && Self::first(fresh, places).is_none();
+        let is_over = Self::first(due, positions).is_none() && Self::first(unserved, positions).is_none();
         if is_over {
-            std::mem::swap(fresh, done);
+            std::mem::swap(unserved, done);
             self.step = 0.0;
         }
-        let is_due = |key| (key / WEIGHT_MAX as u64) as f64 <= self.step;
-        let is_fresh =
-            !Self::first(due, places).is_some_and(is_due) && Self::first(fresh, places).is_some();
-        let Reverse((_, _, server)) = if is_fresh { fresh.pop() } else { due.pop() }?;
-        if is_fresh {
-            places[server as usize] = Place {
+        let is_due = |key| (key / MAX_WEIGHT as u64) as f64 <= self.step;
+        let takes_unserved =
+            !Self::first(due, positions).is_some_and(is_due) && Self::first(unserved, positions).is_some();
+        let Reverse((_, _, server)) = if takes_unserved { unserved.pop() } else { due.pop() }?;
+        if takes_unserved {
+            positions[server as usize] = Position {
                 due: self.step,
-                ..Place::default()
+                ..Position::default()
             };
         }
         self.step += 1.0;
-        self.pass(server, self.weights[server as usize] * share(server));
+        self.reschedule(server, self.weights[server as usize] * slow_start_factor(server));
         Some(server)
     }
 
-    /// Gives a server its next turn.
-    fn pass(&mut self, server: u32, weight: f64) {
-        let place = &mut self.places[server as usize];
+    /// Schedules the server's next turn, in this round or the next.
+    fn reschedule(&mut self, server: u32, weight: f64) {
+        let position = &mut self.positions[server as usize];
         let turn = (self.total / weight).floor();
-        let lost = self.total - turn * weight;
-        place.due += turn;
-        place.rest += lost;
-        if place.rest >= weight {
-            place.rest -= weight;
-            place.due += 1.0;
+        let rounded_off = self.total - turn * weight;
+        position.due += turn;
+        position.remainder += rounded_off;
+        if position.remainder >= weight {
+            position.remainder -= weight;
+            position.due += 1.0;
         }
         self.entries += 1;
-        place.entry = self.entries;
-        if place.due >= STEPS * self.total {
+        position.entry = self.entries;
+        if position.due >= STEPS_PER_WEIGHT * self.total {
             let key = !self.weights[server as usize].to_bits();
             self.done.push(Reverse((key, self.entries, server)));
         } else {
-            let key = WEIGHT_MAX * place.due + (WEIGHT_MAX + place.rest - weight).max(0.0).floor();
+            let key = MAX_WEIGHT * position.due + (MAX_WEIGHT + position.remainder - weight).max(0.0).floor();
             self.due.push(Reverse((key as u64, self.entries, server)));
         }
     }

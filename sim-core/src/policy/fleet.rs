@@ -1,4 +1,4 @@
-//! What every load balancer knows of the fleet before the first heartbeat.
+//! The static information from which policies and views are built.
 
 use std::sync::Arc;
 
@@ -12,55 +12,69 @@ use crate::model::failure::FailureKind;
 use crate::model::hashing::{Hasher, SharedTable};
 use crate::model::key_parts::KeyParts;
 
+/// What every load balancer knows about the fleet and the scenario before the first heartbeat.
+///
+/// Per-server slices are indexed by server ID. Cloning is cheap because they are shared.
 #[derive(Clone, Debug)]
 pub struct Fleet {
-    /// Servers of the whole run: the configured ones, then those that faults add.
+    /// Number of servers that can exist during the run. IDs are assigned first to the initial
+    /// servers, then to those that faults add, then to those that autoscalers may add.
     pub servers: u32,
-    /// The same without those that autoscalers may add, which come last.
+    /// Number of servers, excluding those that autoscalers may add.
     pub planned: u32,
-    /// Servers that exist at the start.
+    /// Number of servers that exist at the start of the run.
     pub configured: u32,
+    /// Number of load balancers.
     pub nodes: u32,
-    /// Service slots, by server.
+    /// Number of requests that each server can process concurrently.
     pub capacities: Arc<[u16]>,
-    /// What load balancers take for them as long as they have no report, by server.
+    /// The capacity that load balancers assume for each server until it sends a heartbeat.
     pub limits: Arc<[u16]>,
-    /// Most requests in service and waiting, by server.
+    /// Maximum number of requests at each server, in service and queued together.
     pub rooms: Arc<[u32]>,
+    /// The configured weight of each server (`servers.N.weight`).
     pub weights: Arc<[f64]>,
-    /// How much each server remembers (`servers.N.memory.size`); `u64::MAX` without a memory.
+    /// The cache size of each server (`servers.N.memory.size`), or `u64::MAX` if it has no cache.
     pub memories: Arc<[u64]>,
+    /// Decodes the prompts that are passed to [`super::Policy::set_prompt`].
     pub parts: KeyParts,
-    /// How long the first servers take to read a prompt token [ns]; 0 if they do not count tokens.
+    /// Prefill time per prompt token in the first server group, or 0 if it does not serve an LLM.
     pub prefill_ns: f64,
-    /// Priority levels, or zones if they count for the selection.
+    /// The division of servers into priority levels, zones or LLM phases, if it affects routing.
     pub sets: Option<ServerSets>,
+    /// The zones of servers and load balancers, if the scenario has zones.
     pub zones: Option<Zones>,
-    /// The failures after which requests are retried.
+    /// The kinds of failure after which a request is retried.
     pub retry_on: Vec<FailureKind>,
+    /// Whether each load balancer uses only a subset of the servers.
     pub has_subsets: bool,
-    /// Length of slow starts, if there are any.
+    /// Duration of slow start, if it is enabled.
     pub slow_start_ns: Option<Nanos>,
+    /// The policy of this run, without any preset or custom name.
     pub policy: PolicyConfig,
 
+    /// The time grid of the run. Heartbeat times are counted in its quanta.
     pub ticks: Ticks,
-    /// Servers send heartbeats.
+    /// Whether servers send heartbeats.
     pub has_reports: bool,
-    /// Time constant with which the reported latency of an idle server falls.
+    /// Time constant with which the reported latency of an idle server decays.
     pub latency_decay_ns: Option<Nanos>,
-    /// A server whose last heartbeat is older has failed; beyond any run where another rule decides.
+    /// A server is unavailable if its last heartbeat is older than this. The value exceeds any
+    /// run's duration if the scenario detects failures in another way.
     pub silence_ns: Nanos,
-    /// Mean network delay of a request and its response.
+    /// Mean network delay of a request and its response together.
     pub round_trip_ns: f64,
 
-    /// Load balancers know the configured servers from the start, otherwise from their first heartbeat.
+    /// Whether load balancers know the initial servers from the start. If not, they discover each
+    /// server through its first heartbeat.
     pub knows_configured: bool,
+    /// Settings of the plausibility checks for heartbeats. `None` accepts every heartbeat.
     pub trust: Option<TrustConfig>,
 
-    /// Order of the columns about servers. It changes speed, no result.
+    /// Memory order of per-server columns. It affects speed but not results.
     pub places: Places,
-    /// Positions of servers and keys in hash tables.
+    /// Hashes servers and request keys for consistent hashing.
     pub hasher: Hasher,
-    /// The table of a hash policy, built by the first load balancer.
+    /// The lookup table of a hashing policy, built once and shared by all load balancers.
     pub table: SharedTable,
 }

@@ -1,19 +1,24 @@
-//! Join-Idle-Queue: an idle server informs a random load balancer, which sends it one of its next requests. O(1), amortised.
+//! Join-Idle-Queue: a server that becomes idle notifies a random load balancer, which sends it one
+//! of its next requests.
 //!
-//! Source: Lu, Xie, Kliot, Geller, Larus, Greenberg, "Join-Idle-Queue", Performance Evaluation 2011 (JIQ-Random). The load balancer
-//! keeps the idle servers in a queue and sends a request to the first one that is eligible; if there is none, to a
-//! random eligible server.
+//! The load balancer keeps a queue of idle servers and selects the first eligible one. If there is
+//! none, it selects a random eligible server.
 //!
-//! **Outdated entries.** A server withdraws by another signal when a request comes from another load balancer, or when
-//! it drains. Of two signals of a server the newer one counts, whatever came first. Entries of crashed servers are used
-//! once like any other. Servers that are idle from the start inform with their first heartbeat, those that recover at
-//! once.
+//! A server withdraws its entry with another signal when it gets a request from a different load
+//! balancer, or when it drains. If signals arrive out of order, the one sent later counts. The
+//! entry of a crashed server is used once, like any other. Servers that are idle at the start send
+//! their signal with their first heartbeat, and recovered servers send it immediately.
+//!
+//! Cost: O(1) amortized. Source: Lu, Xie, Kliot, Geller, Larus and Greenberg, "Join-Idle-Queue",
+//! Performance Evaluation 2011 (JIQ-Random).
 
 use super::prelude::*;
 use crate::base::recent::Recent;
 
 settings! {
+    /// Settings of the `join_idle_queue` policy.
     pub struct JoinIdleQueueConfig {
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -26,8 +31,8 @@ impl Parameters for JoinIdleQueueConfig {
         }
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let next_numbers = vec![0; fleet.servers as usize];
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let next_numbers = vec![0; context.servers as usize];
         boxed(JoinIdleQueue {
             idle: Recent::default(),
             next_numbers,
@@ -40,7 +45,7 @@ impl Parameters for JoinIdleQueueConfig {
 struct JoinIdleQueue {
     /// Idle servers in the order of their signals.
     idle: Recent<()>,
-    /// By server: signals with lower numbers are older.
+    /// For each server, the lowest sequence number that is not outdated.
     next_numbers: Vec<u32>,
     config: JoinIdleQueueConfig,
 }
@@ -59,14 +64,14 @@ impl Policy for JoinIdleQueue {
         self.idle.remove(server.0.into());
     }
 
-    fn on_note(&mut self, note: &SignalMessage, _: Nanos) {
-        let next_number = &mut self.next_numbers[note.server as usize];
-        if note.number < *next_number {
+    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
+        let next_number = &mut self.next_numbers[signal.server as usize];
+        if signal.number < *next_number {
             return;
         }
-        *next_number = note.number + 1;
-        let server = u64::from(note.server);
-        match note.kind {
+        *next_number = signal.number + 1;
+        let server = u64::from(signal.server);
+        match signal.kind {
             NoteKind::Idle if self.idle.get(server).is_none() => {
                 self.idle.renew(server, || ());
             }
@@ -84,7 +89,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Against a plain list. Signals may arrive in another order.
+        /// Compares with a plain list while signals arrive out of order.
         #[test]
         fn the_longest_idle_server_is_selected(
             steps in proptest::collection::vec((0_u8..3, 0_u32..6, 0_u32..3), 1..200),
@@ -94,18 +99,18 @@ mod tests {
             let mut policy = JoinIdleQueue { idle, next_numbers: vec![0; 6], config };
             let mut plain: Vec<u32> = Vec::new();
             let mut newest = [0; 6];
-            for (step, (what, server, early)) in (1_u32..).zip(steps) {
+            for (step, (action, server, early)) in (1_u32..).zip(steps) {
                 let number = step * 2 + early * 3;
-                let kind = if what == 0 { NoteKind::Idle } else { NoteKind::Busy };
-                let is_newer = what == 2 || number > newest[server as usize];
-                if what == 2 {
+                let kind = if action == 0 { NoteKind::Idle } else { NoteKind::Busy };
+                let is_newer = action == 2 || number > newest[server as usize];
+                if action == 2 {
                     policy.on_send(ServerId(server), &ServerState::default(), 0);
                 } else {
-                    let note = SignalMessage { server, number, kind, ..SignalMessage::default() };
-                    policy.on_note(&note, 0);
+                    let signal = SignalMessage { server, number, kind, ..SignalMessage::default() };
+                    policy.on_note(&signal, 0);
                     newest[server as usize] = u32::max(number, newest[server as usize]);
                 }
-                if is_newer && what > 0 {
+                if is_newer && action > 0 {
                     plain.retain(|&idle| idle != server);
                 } else if is_newer && !plain.contains(&server) {
                     plain.push(server);

@@ -1,7 +1,10 @@
-//! Policies that look up the request's key in a table: the first eligible server for it, with an optional limit on the
-//! load of one server ([`crate::model::hashing::bound`]). O(log table) while most servers are eligible.
+//! The selection logic that `ring_hash` and `maglev` share: look up the request's key in a table
+//! and take the first eligible server.
 //!
-//! One table for the run, over all its servers. An ineligible server is skipped: its keys move, and no others.
+//! One table covers all servers of the run. An ineligible server is skipped, so only its keys move.
+//! Optionally, the load on each server is bounded ([`crate::model::hashing::bound`]).
+//!
+//! Cost: one table lookup while most servers are eligible.
 
 use std::sync::Arc;
 
@@ -11,21 +14,25 @@ use crate::model::hashing::bound::{Bound, Overflow};
 use crate::model::hashing::{Hasher, Spread};
 
 settings! {
+    /// The settings that the consistent hashing policies share.
     #[derive(Copy, Eq)]
     pub struct KeyedConfig {
-        /// Most that one server gets of the node's requests in flight, of its share by weight. Lower: hot keys
-        /// spread over more servers.
+        /// Upper bound on a server's in-flight requests from one load balancer, as a percentage of
+        /// its fair share by weight. A lower bound spreads hot keys over more servers.
         "hash_balance_factor" => hash_balance_factor: Option<u32> = None,
             Or("off", count(100..=100_000).of("%"));
-        /// Which server gets the keys of a full one: the next on the way (HAProxy), or one of a random order that the
-        /// key decides (Envoy, which also lets one more request in). jump: the overflow of a hot server does not
-        /// fill its neighbour.
+        /// Where a request goes if its server is at the load bound. `next`: the next server in hash
+        /// order, as in HAProxy. `jump`: a pseudo-random server that depends on the key, as in
+        /// Envoy, which also admits one more request per server. `jump` keeps a hot server from
+        /// overloading its neighbor.
         "overflow" => overflow: Overflow = Overflow::Next,
             Words(&[("next", Overflow::Next), ("jump", Overflow::Jump)]);
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
+/// A consistent hashing policy over a table of type `T`.
 #[derive(Debug)]
 pub struct Keyed<T> {
     table: Arc<T>,
@@ -36,17 +43,18 @@ pub struct Keyed<T> {
 }
 
 impl<T: Spread> Keyed<T> {
-    pub fn new(fleet: &Fleet, table: Arc<T>, config: &KeyedConfig) -> Self {
+    /// Creates the policy for one load balancer, using the run's shared `table`.
+    pub fn new(context: &Fleet, table: Arc<T>, config: &KeyedConfig) -> Self {
         let KeyedConfig {
             hash_balance_factor,
             overflow,
             capacity_gate,
         } = *config;
-        let bound = |factor| Bound::new(factor, overflow, &fleet.weights);
+        let bound = |factor| Bound::new(factor, overflow, &context.weights);
         let bound = hash_balance_factor.map(bound);
         Self {
             table,
-            hasher: fleet.hasher,
+            hasher: context.hasher,
             bound,
             watch: Watch::default(),
             capacity_gate,
@@ -59,25 +67,25 @@ impl<T: Spread + std::fmt::Debug + Send + Sync> Policy for Keyed<T> {
         let gate = self.capacity_gate;
         let hash = self.hasher.key(candidates.key());
         let is_eligible = |&server: &u32| candidates.is_eligible(server, gate);
-        let mut in_table = self.table.way(hash);
-        let first = in_table
+        let mut sequence = self.table.way(hash);
+        let first = sequence
             .by_ref()
             .take(BLIND_DRAWS as usize)
             .find(is_eligible)
             .or_else(|| {
-                // The rest of the table is long.
+                // Walking the rest of the table is slow, so stop here if no server is eligible.
                 let count = candidates.eligible(gate).count() as u64;
-                let place = hash.checked_rem(count)? as usize;
-                // A server without a place in the table gets keys when no other is eligible.
-                in_table
+                let position = hash.checked_rem(count)? as usize;
+                // Servers without a table entry get keys only if no other server is eligible.
+                sequence
                     .find(is_eligible)
-                    .or_else(|| candidates.eligible(gate).nth(place))
+                    .or_else(|| candidates.eligible(gate).nth(position))
             })?;
         let Some(bound) = &mut self.bound else {
             return Some(ServerId(first));
         };
-        let own = |server| candidates.state(server).own;
-        if bound.has_room(first, own(first)) {
+        let in_flight = |server| candidates.state(server).own;
+        if bound.has_room(first, in_flight(first)) {
             return Some(ServerId(first));
         }
         self.watch
@@ -86,7 +94,7 @@ impl<T: Spread + std::fmt::Debug + Send + Sync> Policy for Keyed<T> {
             hash,
             first,
             self.table.way(hash),
-            own,
+            in_flight,
         )))
     }
 

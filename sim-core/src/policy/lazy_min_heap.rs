@@ -18,7 +18,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
-/// In `keys`: the server has no live entry. It is above every valid key.
+/// The value in `keys` for a server without a live entry. It is above every valid key.
 const ABSENT: u32 = u32::MAX;
 
 /// The heap is rebuilt when it has this many entries per server. A rebuild leaves at most one, so
@@ -41,9 +41,9 @@ const MAX_ENTRIES_PER_SERVER: usize = 2;
 #[derive(Debug)]
 pub struct LazyMinHeap {
     entries: BinaryHeap<Reverse<Entry>>,
-    /// By server: the key of its live entry, or [`ABSENT`].
+    /// The key of each server's live entry, or [`ABSENT`].
     keys: Vec<u32>,
-    /// By server: its position among servers with the same key.
+    /// The rank of each server, which orders servers with the same key.
     ranks: Vec<u64>,
     /// The highest rank that a selected server has had.
     virtual_time: u64,
@@ -52,7 +52,7 @@ pub struct LazyMinHeap {
 }
 
 impl LazyMinHeap {
-    /// An empty heap for one server per element of `ranks`.
+    /// Creates an empty heap with one server per element of `ranks`.
     pub fn new(ranks: Vec<u64>) -> Self {
         Self {
             entries: BinaryHeap::with_capacity(MAX_ENTRIES_PER_SERVER * ranks.len() + 1),
@@ -63,7 +63,7 @@ impl LazyMinHeap {
         }
     }
 
-    /// The key of the live entry of `server`, or `u32::MAX` if it has none.
+    /// Returns the key of the live entry of `server`, or `u32::MAX` if it has none.
     #[inline]
     pub fn stored_key(&self, server: u32) -> u32 {
         self.keys[server as usize]
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
     use crate::base::rng::{Purpose, RngExt, stream};
 
-    /// A heap in which server `i` has `keys[i]`, and ties go to the lowest id.
+    /// Returns a heap in which server `i` has `keys[i]` and ties go to the lowest ID.
     fn heap_with(keys: &[u32]) -> LazyMinHeap {
         let mut heap = LazyMinHeap::new(vec![0; keys.len()]);
         (0..)
@@ -271,7 +271,7 @@ mod tests {
         );
     }
 
-    /// Few distinct keys, so that ties and keys that return to an earlier value are common.
+    /// Uses few distinct keys, so that ties and keys that return to an earlier value are common.
     #[test]
     fn random_operations_agree_with_a_linear_scan() {
         const SERVERS: u32 = 9;

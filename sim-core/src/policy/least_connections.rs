@@ -1,8 +1,12 @@
-//! HAProxy's least connections: the fewest own in-flight requests by weight of all, the next one included.
-//! O(log servers); while a server is in slow start O(servers), because its key changes by itself.
+//! HAProxy's `leastconn`: selects the server with the fewest local in-flight requests per weight,
+//! counting the new request.
 //!
-//! Source: HAProxy `src/lb_fwlc.c`. The server with the lowest key is selected: 0 if it is idle, otherwise `(in flight +
-//! 1) / weight`, in steps of 1/256. So a light server gets its second request later than by `in flight / weight`.
+//! A server's key is 0 if it is idle, and otherwise `(in_flight + 1) / weight` in steps of 1/256. A
+//! server with a low weight therefore gets its second request later than it would by `in_flight /
+//! weight`.
+//!
+//! Cost: O(log servers), or O(servers) while a server is in slow start, because its key then
+//! changes continuously. Source: HAProxy `src/lb_fwlc.c`.
 
 use std::sync::Arc;
 
@@ -10,11 +14,14 @@ use super::prelude::*;
 use super::ranking::{Ranking, Watch, Winner};
 
 settings! {
+    /// Settings of the `least_connections` policy.
     #[derive(Eq)]
     pub struct LeastConnectionsConfig {
-        /// Who wins among servers with equal keys. oldest: who has had it for longest, HAProxy up to 3.1. random:
-        /// as good as HAProxy from 3.2, which has four lists in random order.
+        /// How to choose among equally loaded servers. `oldest`: the one that has had this load
+        /// longest, as in HAProxy up to 3.1. `random`: approximates HAProxy 3.2 and later, which
+        /// uses four lists in random order.
         "ties" => takes_oldest: bool = false, Words(&[("random", false), ("oldest", true)]);
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -24,19 +31,19 @@ impl Parameters for LeastConnectionsConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         boxed(LeastConnections {
             config: self.clone(),
-            weights: Arc::clone(&fleet.weights),
+            weights: Arc::clone(&context.weights),
             ranking: Ranking::new(
-                fleet,
+                context,
                 if self.takes_oldest {
                     Winner::Oldest
                 } else {
                     Winner::Random
                 },
             ),
-            changed: vec![0; fleet.servers as usize],
+            changed: vec![0; context.servers as usize],
             changes: 0,
             had_slow_starts: false,
         })
@@ -48,15 +55,15 @@ struct LeastConnections {
     config: LeastConnectionsConfig,
     weights: Arc<[f64]>,
     ranking: Ranking,
-    /// The last change of the key, by server. Changes are numbered.
+    /// The sequence number of each server's last request or response.
     changed: Vec<u64>,
     changes: u64,
-    /// At the last selection.
+    /// Whether any server was in slow start at the last selection.
     had_slow_starts: bool,
 }
 
 impl LeastConnections {
-    fn change(&mut self, server: ServerId) {
+    fn record_change(&mut self, server: ServerId) {
         self.changes += 1;
         self.changed[server.index()] = self.changes;
     }
@@ -77,7 +84,7 @@ impl Policy for LeastConnections {
         } = self;
         ranking.choose(candidates, config.capacity_gate, stream, |server, state| {
             let weight = weights[server as usize] * candidates.weight_share(server);
-            // `floor` would be a call.
+            // Truncate with casts, because `floor` would compile to a function call.
             let key = (256.0 * (f64::from(state.own) + 1.0) / weight) as i64 as f64;
             (
                 if state.own == 0 { 0.0 } else { key },
@@ -92,11 +99,11 @@ impl Policy for LeastConnections {
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.ranking.watch.note(server);
-        self.change(server);
+        self.record_change(server);
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         self.ranking.watch.note_response(server, state, response);
-        self.change(server);
+        self.record_change(server);
     }
 }

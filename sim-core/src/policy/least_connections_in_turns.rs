@@ -1,13 +1,16 @@
-//! NGINX's least connections: the fit server with the fewest own in-flight requests per weight. O(log servers).
+//! NGINX's `least_conn`: selects the usable server with the fewest local in-flight requests per
+//! weight. Smooth weighted round robin breaks ties ([`super::nginx`]).
 //!
-//! Source: `ngx_http_upstream_least_conn_module.c`. Ties: smooth weighted round robin ([`super::nginx`]).
+//! Cost: O(log servers). Source: `ngx_http_upstream_least_conn_module.c`.
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
 use super::ranking::Watch;
 
 settings! {
+    /// Settings of the `least_connections_in_turns` policy.
     pub struct LeastConnectionsInTurnsConfig {
+        /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();
     }
 }
@@ -17,8 +20,8 @@ impl Parameters for LeastConnectionsInTurnsConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        boxed(LeastConnectionsInTurns(Peers::new(fleet, self.nginx)))
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        boxed(LeastConnectionsInTurns(Peers::new(context, self.nginx)))
     }
 }
 

@@ -1,15 +1,21 @@
-//! The least loaded of all servers: join the shortest queue, or least connections. O(log servers).
+//! Selects the least loaded of all eligible servers, also known as join-the-shortest-queue or least
+//! connections.
 //!
-//! Source: Winston 1977; `FULL_SCAN` of Envoy's least request. `choices = "all"` of [`two_choices`](super::two_choices)
-//! selects it, with its load signals and ties.
+//! This implements [`two_choices`](super::two_choices) with `choices = "all"` and uses its `signal`
+//! and `ties` settings.
+//!
+//! Cost: O(log servers). Source: Winston 1977; `FULL_SCAN` in Envoy's least request policy.
 
 use super::prelude::*;
 use super::ranking::{Ranking, Watch};
 use super::two_choices::TwoChoicesConfig;
 
+/// The `two_choices` policy with `choices = "all"` at one load balancer.
 #[derive(Debug)]
 pub struct LeastLoaded {
+    /// Provides the load signal and the capacity gate.
     pub config: TwoChoicesConfig,
+    /// The servers, ordered by load.
     pub ranking: Ranking,
 }
 

@@ -1,15 +1,19 @@
-//! Least request, as Envoy and gRPC have it: by the load balancer's own in-flight requests, with weights.
+//! Envoy's and gRPC's least request policy, which compares local in-flight requests.
 //!
-//! Source: Envoy `LEAST_REQUEST` (`LeastRequestLoadBalancer`), gRFC A48.
+//! * With equal weights and `n_choices`, it draws `choices` eligible servers **with replacement**
+//!   and selects the one with the fewest in-flight requests. The first one drawn wins ties. gRPC
+//!   always works this way. O(choices).
+//! * With equal weights and `full_scan`, it selects the server with the fewest of all, breaking
+//!   ties at random ([`super::least_loaded`]). O(log servers).
+//! * With unequal weights or during slow start, it uses an earliest-deadline-first schedule
+//!   ([`super::edf_weighted_round_robin`]) with the weight `weight / (in_flight + 1)^bias`,
+//!   evaluated at each server's turn. O(log servers).
 //!
-//! * Equal weights, `n_choices`: of `choices` eligible servers drawn **with replacement** the one with the fewest
-//!   in-flight requests; the first drawn wins ties. gRPC always does this. O(choices).
-//! * Equal weights, `full_scan`: the fewest of all, ties at random ([`super::least_loaded`]).
-//! * Different weights, or with slow starts: earliest deadline first ([`super::edf_weighted_round_robin`]) with the weight
-//!   `weight / (in flight + 1)^bias` at the time of a server's turn. O(log servers).
+//! The policy returns from the schedule to the equal-weight rule only when the number of healthy
+//! servers changes while no slow start is in progress. The start of the load balancer also counts
+//! as a slow start, so with slow start enabled it begins with the schedule.
 //!
-//! Whether a slow start is under way counts only when a server joins or leaves those in use, and what is decided then
-//! holds until the next one does. As one counts from the creation of the load balancer too, it begins with deadlines.
+//! Source: Envoy `LEAST_REQUEST` (`LeastRequestLoadBalancer`) and gRFC A48.
 
 use super::edf_weighted_round_robin::{Schedule, ScheduleConfig};
 use super::prelude::*;
@@ -18,14 +22,18 @@ use super::two_choices::{DrawTies, LoadSignal, TwoChoicesConfig};
 use super::weights::WeightsConfig;
 
 settings! {
+    /// Settings of the `least_request` policy.
     pub struct LeastRequestConfig {
-        /// How many are drawn, with replacement. More: better with few nodes, closer to a full scan.
+        /// Number of servers drawn for each request, with replacement (`choice_count` in Envoy).
         "choices" => choices: u32 = 2, count(2..=1_000).of("servers");
-        /// How servers of equal weight are chosen among. full_scan: the least of all, ties at random.
+        /// How to choose if all weights are equal. `n_choices`: the least loaded of the drawn
+        /// servers. `full_scan`: the least loaded of all, with ties broken at random.
         "selection" => scans_all: bool = false, Words(&[("n_choices", false), ("full_scan", true)]);
-        /// Weights that differ are divided by (in flight + 1) to this power. 0: weighted round robin. Higher:
-        /// away from busy servers.
+        /// If weights differ, each is divided by (in-flight requests + 1) to this power
+        /// (`active_request_bias` in Envoy). 0 gives plain weighted round robin; higher values
+        /// avoid busy servers more.
         "bias" => bias: f64 = 1.0, at_least(0.0).to(100.0);
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -35,7 +43,7 @@ impl Parameters for LeastRequestConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
         let Self {
             choices,
             scans_all,
@@ -48,77 +56,79 @@ impl Parameters for LeastRequestConfig {
             (Some(choices), DrawTies::First)
         };
         let (replacement, signal) = (Some(true), LoadSignal::Own);
-        let equal = TwoChoicesConfig {
+        let unweighted = TwoChoicesConfig {
             choices: count,
             replacement,
             signal,
             ties,
             capacity_gate,
         }
-        .build(fleet, node, stream);
-        let weights_differ = fleet
+        .build(context, node, stream);
+        let weights_differ = context
             .weights
             .iter()
-            .any(|weight| weight.to_bits() != fleet.weights[0].to_bits());
-        if !weights_differ && fleet.slow_start_ns.is_none() {
-            return equal;
+            .any(|weight| weight.to_bits() != context.weights[0].to_bits());
+        if !weights_differ && context.slow_start_ns.is_none() {
+            return unweighted;
         }
         let config = ScheduleConfig {
             capacity_gate,
             ..ScheduleConfig::default()
         };
-        let schedule = Schedule::new(fleet, &WeightsConfig::default(), config, bias, stream);
-        let (until_ns, window_ns) = (
+        let schedule = Schedule::new(context, &WeightsConfig::default(), config, bias, stream);
+        let (schedule_until_ns, slow_start_ns) = (
             weights_differ.then_some(Nanos::MAX),
-            fleet.slow_start_ns.unwrap_or(0),
+            context.slow_start_ns.unwrap_or(0),
         );
-        let (healthy, has_deadlines) = (0, true);
+        let (healthy, uses_schedule) = (0, true);
         boxed(LeastRequest {
-            equal,
+            unweighted,
             schedule,
-            until_ns,
-            window_ns,
+            schedule_until_ns,
+            slow_start_ns,
             healthy,
-            has_deadlines,
+            uses_schedule,
         })
     }
 }
 
 #[derive(Debug)]
 struct LeastRequest {
-    equal: SelectionIndex,
+    /// The policy for equal weights.
+    unweighted: SelectionIndex,
     schedule: Schedule,
-    /// Until then there are deadlines in any case: for a slow start's length from the first selection on, or always.
-    until_ns: Option<Nanos>,
-    window_ns: Nanos,
-    /// Number of servers in use at the last selection.
+    /// The schedule is used at least until this time: forever if weights differ, otherwise for one
+    /// slow-start window after the first selection. `None` before that selection.
+    schedule_until_ns: Option<Nanos>,
+    slow_start_ns: Nanos,
+    /// Number of healthy servers at the last selection.
     healthy: u32,
-    has_deadlines: bool,
+    uses_schedule: bool,
 }
 
 impl LeastRequest {
-    fn has_deadlines(&mut self, candidates: &Candidates<'_>) -> bool {
+    fn uses_schedule(&mut self, candidates: &Candidates<'_>) -> bool {
         let at_ns = candidates.at_ns();
-        let until_ns = *self.until_ns.get_or_insert(at_ns + self.window_ns);
+        let schedule_until_ns = *self.schedule_until_ns.get_or_insert(at_ns + self.slow_start_ns);
         let healthy = candidates.healthy();
         let has_slow_starts = candidates.has_slow_starts();
         if std::mem::replace(&mut self.healthy, healthy) != healthy || has_slow_starts {
-            self.has_deadlines = has_slow_starts || at_ns < until_ns;
+            self.uses_schedule = has_slow_starts || at_ns < schedule_until_ns;
         }
-        self.has_deadlines
+        self.uses_schedule
     }
 }
 
 impl Policy for LeastRequest {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        if self.has_deadlines(candidates) {
+        if self.uses_schedule(candidates) {
             self.schedule.choose(candidates, stream)
         } else {
-            self.equal.choose(candidates, stream)
+            self.unweighted.choose(candidates, stream)
         }
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        self.equal.watch()
+        self.unweighted.watch()
     }
 }

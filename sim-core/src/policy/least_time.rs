@@ -1,35 +1,45 @@
-//! NGINX's least time: response time times load, in coarse steps. O(log servers), with `inflight` O(servers).
+//! NGINX's `least_time`: selects the server with the lowest product of response time and load.
 //!
-//! Source: `ngx_http_upstream_least_time_module.c` (open source since 2026). Signal: the load balancer's own response
-//! times and in-flight requests.
+//! The policy uses only the load balancer's own response times and in-flight requests.
 //!
-//! * The mean response time of a server is `round(0.95 mean + 0.05 last)` in whole ms, of successful responses only.
-//! * It is halved for every `fail_timeout + 1 s` since the server was last checked, so that slow servers are tried
-//!   again. With `inflight` it is at least the mean age of the in-flight requests, averaged in the same way.
-//! * Above 5 s it is 5 s; otherwise it is rounded up to the next 20 ms, so that similar servers share the requests.
-//! * The fit server with the lowest `time * (in flight + 1) / weight`; ties by smooth weighted round robin
-//!   ([`super::nginx`]).
+//! * A server's mean response time is `round(0.95 * mean + 0.05 * last)` in whole milliseconds.
+//!   Only successful responses count.
+//! * The mean is halved for every `fail_timeout` + 1 s since the server was last checked, so that
+//!   slow servers are tried again. With `inflight`, it is at least the moving average of the age of
+//!   the in-flight requests.
+//! * Times above 5 s are capped. Others are rounded up to the next 20 ms, so that similar servers
+//!   share the requests.
+//! * The usable server with the lowest `time * (in_flight + 1) / weight` wins. Smooth weighted
+//!   round robin breaks ties ([`super::nginx`]).
 //!
-//! NGINX's modes `header` and `last_byte` are one here: a response comes at once.
+//! NGINX's `header` and `last_byte` modes are identical here, because a response arrives in one
+//! piece.
+//!
+//! Cost: O(log servers), or O(servers) with `inflight`. Source:
+//! `ngx_http_upstream_least_time_module.c`, open source since 2026.
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
 use super::ranking::Watch;
 
-const SLOWEST_MS: u64 = 5_000;
+/// NGINX's cap on a response time.
+const MAX_TIME_MS: u64 = 5_000;
+/// NGINX rounds response times up to a multiple of this.
 const STEP_MS: u64 = 20;
 
 settings! {
+    /// Settings of the `least_time` policy.
     pub struct LeastTimeConfig {
-        /// The age of requests in flight counts as response time. true: a server that stops answering is noticed
-        /// sooner.
+        /// Count the age of in-flight requests as response time, so that a server that stops
+        /// responding is noticed sooner.
         "inflight" => inflight: bool = false, Flag;
+        /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();
     }
 }
 
 impl LeastTimeConfig {
-    /// Time without a check after which a response time is halved.
+    /// Returns the time without a check after which a mean response time is halved.
     const fn fades_ns(&self) -> Nanos {
         self.nginx.fail_timeout_ns + SECOND
     }
@@ -55,12 +65,12 @@ impl Parameters for LeastTimeConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let mut peers = Peers::new(fleet, self.nginx);
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let mut peers = Peers::new(context, self.nginx);
         peers.fades_ns = Some(self.fades_ns());
         boxed(LeastTime {
             peers,
-            times: vec![Times::default(); fleet.servers as usize],
+            times: vec![Times::default(); context.servers as usize],
             config: self.clone(),
         })
     }
@@ -73,6 +83,7 @@ struct LeastTime {
     config: LeastTimeConfig,
 }
 
+/// The response time statistics of one server.
 #[derive(Clone, Debug, Default)]
 struct Times {
     response_ms: u64,
@@ -84,18 +95,19 @@ struct Times {
     in_flight: u64,
 }
 
-/// The moving average; 0: no value yet.
+/// Returns the updated moving average. A `mean_ms` of 0 means that there is no value yet.
 fn average(mean_ms: u64, last_ms: u64) -> u64 {
     let average = (0.05 * last_ms as f64 + 0.95 * mean_ms as f64 + 0.5) as u64;
     if mean_ms == 0 { last_ms } else { average }
 }
 
 impl Times {
-    fn grow_older(&mut self, at_ms: u64) {
+    fn advance_to(&mut self, at_ms: u64) {
         self.age_sum_ms += (at_ms - self.changed_ms) * self.in_flight;
         self.changed_ms = at_ms;
     }
 
+    /// Returns the response time that selections use: decayed, capped and rounded.
     fn effective_ms(&self, halvings: u64) -> u64 {
         let halved = self
             .response_ms
@@ -106,8 +118,8 @@ impl Times {
         } else {
             halved
         };
-        if time > SLOWEST_MS {
-            SLOWEST_MS
+        if time > MAX_TIME_MS {
+            MAX_TIME_MS
         } else {
             time + STEP_MS - time % STEP_MS
         }
@@ -150,7 +162,7 @@ impl Policy for LeastTime {
         self.peers.sent(server);
         if self.config.inflight {
             let times = &mut self.times[server.index()];
-            times.grow_older(at_ns / MILLISECOND);
+            times.advance_to(at_ns / MILLISECOND);
             times.in_flight += 1;
         }
     }
@@ -159,11 +171,11 @@ impl Policy for LeastTime {
         let took_ms = response.took_ns() / MILLISECOND;
         let times = &mut self.times[server.index()];
         if self.config.inflight {
-            times.grow_older(response.at_ns / MILLISECOND);
+            times.advance_to(response.at_ns / MILLISECOND);
             times.in_flight -= 1;
-            // Rounding to whole ms must not take the sum below 0.
-            let left_ms = times.age_sum_ms.saturating_sub(took_ms);
-            times.age_sum_ms = if times.in_flight == 0 { 0 } else { left_ms };
+            // Saturate, because rounding to whole milliseconds could take the sum below 0.
+            let remaining_ms = times.age_sum_ms.saturating_sub(took_ms);
+            times.age_sum_ms = if times.in_flight == 0 { 0 } else { remaining_ms };
         }
         if response.is_ok() {
             times.response_ms = average(times.response_ms, took_ms);

@@ -1,8 +1,11 @@
-//! The available server below its capacity with the lowest reported mean latency.
+//! Selects the available server below its capacity with the lowest reported mean latency.
 //!
-//! All load balancers prefer the same few servers until the next heartbeat: `data/scenarios/herd.toml` shows this
-//! herding. O(1) while the best server stays the best, O(log servers) for a heartbeat that lowers a latency.
-//! The data structure is a [`LazyMinHeap`].
+//! All load balancers prefer the same few servers until the next heartbeat;
+//! `data/scenarios/herd.toml` shows this herding.
+//!
+//! Cost: O(1) while the best server stays the best, and O(log servers) for a heartbeat that lowers
+//! a latency. The data structure is a [`LazyMinHeap`]. This is lbsim's default policy and does not
+//! model a real proxy.
 
 use super::lazy_min_heap::LazyMinHeap;
 use super::prelude::*;
@@ -10,18 +13,24 @@ use crate::base::ziggurat::Exponential;
 use crate::messages::Report;
 
 settings! {
+    /// Settings of the `lowest_latency` policy.
     pub struct LowestLatencyConfig {
-        /// Correct the reported load by the node's own requests since. false: nodes herd until the next
-        /// heartbeat.
+        /// Correct the reported load for the requests that the load balancer has sent and completed
+        /// since the heartbeat. If false, load balancers herd until the next heartbeat.
         "own_sends" => own_sends: bool = true, Flag;
-        /// Which of several servers with equal latencies is chosen. id: all nodes prefer the same server.
+        /// How to choose among servers with equal latencies. `random`: uniformly. `id`: the lowest
+        /// ID, so all load balancers prefer the same server.
         "ties" => ties: LatencyTies = LatencyTies::Random, OneOf;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = true, Gate;
     }
 
+    /// How `lowest_latency` chooses among servers with equal latencies.
     #[derive(Copy, Eq)]
     pub enum LatencyTies {
+        /// Each tied server is equally likely.
         "random" => Random;
+        /// The server with the lowest ID wins.
         "id" => Id;
     }
 }
@@ -31,7 +40,7 @@ impl Parameters for LowestLatencyConfig {
         self.own_sends
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
         let is_random = self.ties == LatencyTies::Random;
         let rank = |_| if is_random { tie_step(stream) } else { 0 };
         let mut heap = LazyMinHeap::new((0..fleet.servers).map(rank).collect());
@@ -43,6 +52,7 @@ impl Parameters for LowestLatencyConfig {
     }
 }
 
+/// The `lowest_latency` policy at one load balancer.
 #[derive(Debug)]
 pub struct LowestLatency {
     /// The keys are the bits of the latency. For an `f32` that is not negative, they have the same
@@ -51,8 +61,10 @@ pub struct LowestLatency {
     config: LowestLatencyConfig,
 }
 
-/// The distance to the next rank of a server that was selected: a step of a Poisson process of rate 1, in fixed point
-/// with 24 fractional bits. 2^40 selections fit into 64 bits.
+/// Draws the amount by which a selected server's tie-breaking rank advances.
+///
+/// The step is exponential with mean 1, in fixed point with 24 fractional bits, so a 64-bit rank
+/// lasts for 2^40 selections.
 pub fn tie_step(stream: &mut Stream) -> u64 {
     (Exponential::default().draw(stream) * f64::from(1 << 24)) as u64
 }
@@ -73,9 +85,9 @@ impl Policy for LowestLatency {
     }
 
     #[inline]
-    fn touch_servers(&self, reports: &[Report]) {
-        let touch = |sum, report: &Report| sum ^ self.heap.stored_key(report.server);
-        std::hint::black_box(reports.iter().fold(0, touch));
+    fn touch_servers(&self, heartbeats: &[Report]) {
+        let touch = |sum, heartbeat: &Report| sum ^ self.heap.stored_key(heartbeat.server);
+        std::hint::black_box(heartbeats.iter().fold(0, touch));
     }
 
     #[inline]

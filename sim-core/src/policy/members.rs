@@ -1,38 +1,43 @@
-//! The servers a load balancer may select from, by position in its schedule or table. These are rebuilt when its subset
-//! of the servers changes, as in real load balancers.
+//! Maps positions in a policy's schedule or table to server IDs.
+//!
+//! Like real load balancers, policies rebuild these structures when their list of servers changes.
 
 use super::prelude::*;
 
+/// A snapshot of [`Candidates::servers`] that detects when it is out of date.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    /// Changes of the subset seen; `None` before the first look.
+    /// [`Candidates::server_list_changes`] at the last refresh, or `None` before the first.
     changes: Option<u32>,
-    /// By position; `None`: positions are ids.
+    /// The server ID at each position, or `None` if positions equal IDs.
     servers: Option<Vec<u32>>,
+    /// Number of servers in the list.
     pub len: u32,
 }
 
 impl Members {
-    /// Updates the list; true if it has changed, and at the first call.
+    /// Updates the list. Returns `true` on the first call and whenever the list has changed.
     #[inline]
     pub fn has_changed(&mut self, candidates: &Candidates<'_>) -> bool {
         let changes = candidates.pool_changes();
         if self.changes == Some(changes) {
             return false;
         }
-        let is_part = candidates.choosable() < candidates.len();
-        self.servers = is_part.then(|| candidates.servers().collect());
+        let is_subset = candidates.choosable() < candidates.len();
+        self.servers = is_subset.then(|| candidates.servers().collect());
         self.len = candidates.choosable();
         self.changes = Some(changes);
         true
     }
 
+    /// Returns the ID of the server at `position`.
     pub fn server(&self, position: u32) -> u32 {
         self.servers
             .as_ref()
             .map_or(position, |servers| servers[position as usize])
     }
 
+    /// Returns the server IDs in order of position.
     pub fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         (0..self.len).map(|position| self.server(position))
     }

@@ -1,56 +1,61 @@
-//! Policies: how a load balancer selects a server for a request.
+//! Load-balancing policies: how a load balancer selects a server for a request.
 //!
-//! A policy sees [`Candidates`], the load balancer's view at one moment, and never a server.
-//! **To add one**, write a file with its parameters ([`Parameters`]) and its state ([`Policy`]), and add
-//! a line to [`registry`]. A program that uses this crate passes it as a [`registry::CustomPolicy`] instead.
+//! A policy never accesses a server directly. It selects from [`Candidates`], the load balancer's
+//! view of the servers at one moment, which is built from heartbeats and may be stale.
+//!
+//! A policy consists of two types: its settings, which implement [`Parameters`], and its state at
+//! one load balancer, which implements [`Policy`]. [`prelude`] exports everything that they need.
+//! To add a built-in policy, write a module with both types and add a line to [`registry`]. A
+//! program that uses this crate wraps the settings in a [`registry::CustomPolicy`] instead; see
+//! `docs/custom-policy.md`.
 
-mod custom; // policies from outside this crate
-pub mod fleet; // what it knows before the first heartbeat
+// Configuration, and the load balancer's knowledge of the servers.
+mod custom;
+pub mod fleet;
 mod presets;
-pub mod registry; // the list of policies
-pub mod settings; // reads `[policy]`
-pub mod view; // what a load balancer knows about the servers // defaults of real systems
+pub mod registry;
+pub mod settings;
+pub mod view;
 
-mod adaptive; // the same order of criteria without herding
+// Building blocks that several policies share.
+mod by_set;
+pub mod fallback;
+mod keyed;
+mod lazy_min_heap;
+mod members;
+mod nginx;
+mod prompts;
+pub mod ranking;
+mod weights;
+
+// Policies. The name of a module in the registry is also the policy's name in scenario files.
+mod adaptive;
 mod c3;
+mod cache_aware;
+mod edf_weighted_round_robin;
 mod expression;
+mod fast_weighted_round_robin;
 mod join_idle_queue;
-mod lazy_min_heap; // the min-heap with lazy invalidation
-mod least_loaded; // the least loaded of all
-mod lowest_latency;
-mod peak_ewma;
-mod pick_first; // one server until it fails
-mod prequal;
-mod random;
-pub mod ranking; // servers in the order of a key
-mod round_robin;
-mod two_choices; // written in the scenario
-
-mod edf_weighted_round_robin; // earliest deadline first
-mod fast_weighted_round_robin; // rules of HAProxy
 mod least_connections;
 mod least_connections_in_turns;
+mod least_loaded;
 mod least_request;
 mod least_time;
-mod members; // the servers by position
-mod nginx; // rules of NGINX, and its policies:
+mod lowest_latency;
+mod maglev;
+mod peak_ewma;
+mod pick_first;
+mod prequal;
+mod random;
+mod ring_hash;
 mod ring_random;
+mod round_robin;
+mod score;
 mod smooth_weighted_round_robin;
 mod static_stride;
+mod two_choices;
 mod weighted_random;
 mod weighted_two_choices;
-mod weights; // configured or reported
-
-mod keyed; // policies that hash the request's key:
-mod maglev;
-mod ring_hash;
-
-mod cache_aware;
-mod prompts; // what servers probably remember, and policies that follow it:
-mod score;
-
-mod by_set; // any policy, over servers in priority levels or zones
-pub mod fallback; // the fallback server
 
 #[cfg(test)]
 pub use lowest_latency::tie_step;
@@ -70,7 +75,15 @@ use round_robin::RoundRobin;
 use two_choices::TwoChoices;
 use view::View;
 
-/// What a policy file needs.
+/// Everything that is needed to write a policy. Import it with `use prelude::*`.
+///
+/// * Declare the policy's settings with `settings!`. Value kinds such as `Flag`, `count` and `TIME`
+///   say how each key is parsed and validated.
+/// * Implement [`Parameters`] for the settings. [`Parameters::build`] receives a [`PolicyContext`]
+///   and returns the policy, wrapped by [`boxed`].
+/// * Implement [`Policy`] for the policy's state. [`Policy::choose`] reads [`Candidates`] and draws
+///   random numbers from a [`Stream`].
+/// * Outside this crate, register the policy with [`CustomPolicy::new`].
 pub mod prelude {
     pub use super::fleet::Fleet;
     pub use super::registry::{CustomPolicy, Growth, Needs, Parameters};
@@ -90,84 +103,128 @@ pub mod prelude {
     pub use crate::messages::load_signal::{Listeners, NoteKind, Notice, SignalMessage};
 }
 
-/// The state of a policy at one load balancer.
+/// A load-balancing policy, with its state at one load balancer.
 ///
-/// Events come in the order of simulated time. A load balancer that crashes loses its policy with all state.
+/// Only [`choose`](Self::choose) is required. The `on_*` methods report events, in order of
+/// simulated time. Some events are simulated only if [`Parameters::requirements`] asks for them.
+///
+/// Each load balancer has a separate instance, created by [`Parameters::build`]. A load balancer
+/// that crashes loses its instance and builds a new one when it restarts.
+///
+/// # Determinism
+///
+/// A run must give the same result for the same seed on any number of threads. An implementation
+/// must therefore take all random numbers from the [`Stream`] that it is given. It must not read
+/// the system clock, depend on the iteration order of a `HashMap`, or share mutable state with
+/// other load balancers.
 pub trait Policy: std::fmt::Debug + Send + Sync {
-    /// Selects an eligible server, or none. Random numbers come from `stream` only.
+    /// Selects the server for a request.
     ///
-    /// The load balancer may select again at the same moment without sending anything.
+    /// The server must be eligible ([`Candidates::is_eligible`]); debug builds check this. If the
+    /// policy returns `None`, the scenario's `on_no_server` setting decides what happens to the
+    /// request.
+    ///
+    /// A selection is not always followed by a request, and the load balancer may select again at
+    /// the same moment. Count requests in [`on_send`](Self::on_send), not here.
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId>;
 
-    /// Loads into the cache what the next `arrivals` selections will probably read.
+    /// Loads into the CPU cache the data that the next `arrivals` selections will probably read.
+    /// This is an optimization for large fleets and must not affect results.
     fn touch_ahead(&self, _view: &View, _stream: &Stream, _arrivals: usize) {}
 
-    /// Loads into the cache what `on_report` will read for these heartbeats.
+    /// Loads into the CPU cache the data that [`on_heartbeat`](Self::on_heartbeat) will read for
+    /// these heartbeats. This is an optimization for large fleets and must not affect results.
     fn touch_servers(&self, _reports: &[Report]) {}
 
-    /// For policies that keep servers in order: notes those that the next three methods are called for. A policy with
-    /// one of these methods of its own does it there.
+    /// Returns the policy's [`ChangeTracker`], if it keeps servers sorted between selections.
+    ///
+    /// The default implementations of `on_heartbeat`, `on_send` and `on_response` record the server
+    /// in this tracker. A policy that overrides one of them must record the server itself.
     fn watch(&mut self) -> Option<&mut Watch> {
         None
     }
 
-    /// A heartbeat was merged, or the known state of the server changed in another way.
+    /// Called after a newer heartbeat from `server` was merged into the view, or after the server's
+    /// known state changed in another way, such as the end of an ejection.
     ///
-    /// Heartbeats of one moment come in no fixed order, and outdated ones are not passed on:
-    /// the state kept must depend on the newest heartbeat only.
+    /// Heartbeats that arrive at the same moment are merged in no fixed order, and outdated ones
+    /// are not passed on. The policy's state must therefore depend only on the newest heartbeat of
+    /// each server.
     fn on_report(&mut self, server: ServerId, state: &ServerState) {
         if let Some(watch) = self.watch() {
             watch.note_report(server, state);
         }
     }
 
-    /// A request was sent to `server`; `state.own` includes it.
+    /// Called after a request was sent to `server`, including retries and requests that the policy
+    /// did not route. [`ServerState::local_in_flight`] already includes the request.
     fn on_send(&mut self, server: ServerId, _state: &ServerState, _at_ns: Nanos) {
         if let Some(watch) = self.watch() {
             watch.note(server);
         }
     }
 
-    /// A request to `server` ended, with any result; `state.own` no longer includes it. If the server
-    /// rejected it, the load balancer marks the server as full right after this call.
+    /// Called after a request to `server` ended, whether it succeeded, failed or was abandoned.
+    /// [`ServerState::local_in_flight`] no longer includes the request.
+    ///
+    /// If the server rejected the request, the load balancer marks the server as full immediately
+    /// after this call.
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         if let Some(watch) = self.watch() {
             watch.note_response(server, state, response);
         }
     }
 
-    /// A load signal arrived.
-    fn on_note(&mut self, _note: &SignalMessage, _at_ns: Nanos) {}
+    /// Called when a load signal arrives: the response to a probe, or a signal that
+    /// [`Parameters::requirements`] asked servers to send.
+    fn on_note(&mut self, _signal: &SignalMessage, _at_ns: Nanos) {}
 
-    /// For policies with [`Needs::prompts`]: what the next selection is for, as demand bits for [`Fleet::parts`].
+    /// Called before a selection with the prompt of the request, if the policy sets
+    /// [`Requirements::prompts`]. Decode `prompt` with [`PolicyContext::parts`].
     fn ask(&mut self, _prompt: u64) {}
 
-    /// Where some servers only read prompts: whether the next selections are among the others. The policy of each of the two
-    /// sets is told once.
-    fn ask_for_decoder(&mut self, _: bool) {}
+    /// Says whether the following selections are for the decode phase (`true`) or the prefill phase
+    /// (`false`) of LLM requests.
+    ///
+    /// This is called only if prefill and decode run on separate servers. Each of the two sets of
+    /// servers then has a separate instance of the policy, which receives one call after it is
+    /// built.
+    fn ask_for_decoder(&mut self, _is_decode: bool) {}
 
-    /// For policies with [`Needs::prompts`]: a request begins (`true`) or ends to be at a server.
-    fn on_prompt(&mut self, _: ServerId, _prompt: u64, _begins: bool) {}
+    /// Called when a request with this prompt is sent to a server (`begins` is `true`) and again
+    /// when it ends (`false`), if the policy sets [`Requirements::prompts`].
+    fn on_prompt(&mut self, _server: ServerId, _prompt: u64, _begins: bool) {}
 
-    /// For policies with [`Needs::probes`], after the first attempt of each request: adds the servers to probe
-    /// to `out`. Each responds with a load signal.
-    fn probes(&mut self, _: &Candidates<'_>, _: &mut Stream, _out: &mut Vec<ServerId>) {}
+    /// Appends the servers to probe to `targets`. Each of them responds with a load signal.
+    ///
+    /// This is called after the first attempt of each request, if the policy sets
+    /// [`Requirements::probes`].
+    fn probes(&mut self, _candidates: &Candidates<'_>, _stream: &mut Stream, _targets: &mut Vec<ServerId>) {}
 }
 
-/// The policy of one load balancer. The most frequent ones are called without dynamic dispatch.
+/// The policy instance of one load balancer. It dereferences to [`Policy`].
+///
+/// The most common policies have their own variants to avoid dynamic dispatch. Use [`boxed`] for
+/// any other policy.
 #[derive(Component, Debug)]
 pub enum SelectionIndex {
+    /// The `lowest_latency` policy.
     LowestLatency(LowestLatency),
+    /// The `random` policy, which has no state besides its settings.
     Random(RandomConfig),
+    /// The `round_robin` policy.
     RoundRobin(RoundRobin),
+    /// The `two_choices` policy with a fixed number of choices.
     TwoChoices(TwoChoices),
+    /// Any other policy.
     Boxed(Box<dyn Policy>),
 }
 
-/// Runs `$body` with `$policy` bound to the policy inside: one branch, then static dispatch.
+/// Evaluates `$body` with `$policy` bound to the concrete policy in a [`PolicyState`]. This costs
+/// one branch; calls in `$body` are then dispatched statically unless the policy is boxed.
 macro_rules! with_policy {
-    ($index:expr, $policy:ident => $body:expr) => {
-        match $index {
+    ($state:expr, $policy:ident => $body:expr) => {
+        match $state {
             $crate::policy::SelectionIndex::LowestLatency($policy) => $body,
             $crate::policy::SelectionIndex::Random($policy) => $body,
             $crate::policy::SelectionIndex::RoundRobin($policy) => $body,
@@ -181,16 +238,18 @@ macro_rules! with_policy {
 }
 pub(crate) use with_policy;
 
+/// Wraps a policy as the return value of [`Parameters::build`].
 pub fn boxed(policy: impl Policy + 'static) -> SelectionIndex {
     SelectionIndex::Boxed(Box::new(policy))
 }
 
 impl SelectionIndex {
-    /// The policy of the run at one load balancer. It may draw its first state from `stream`.
-    pub fn new(fleet: &Fleet, node: NodeId, stream: &mut Stream) -> Self {
-        match &fleet.sets {
-            None => fleet.policy.build(fleet, node, stream),
-            Some(sets) => boxed(BySet::new(fleet, sets, node, stream)),
+    /// Builds the run's policy for load balancer `node`, drawing any random initial state from
+    /// `stream`. If the servers are divided into sets, each set gets a separate instance.
+    pub fn new(context: &Fleet, node: NodeId, stream: &mut Stream) -> Self {
+        match &context.sets {
+            None => context.policy.build(context, node, stream),
+            Some(sets) => boxed(BySet::new(context, sets, node, stream)),
         }
     }
 }

@@ -1,21 +1,32 @@
-//! What NGINX's policies share: smooth weighted round robin, and servers that have failed.
+//! The machinery that NGINX's policies share: smooth weighted round robin and passive failure
+//! detection.
 //!
-//! Source: `ngx_http_upstream_round_robin.c` and the modules `least_conn`, `random` and `least_time`. A server with
-//! `max_fails` failures gets no requests for `fail_timeout`, then one per `fail_timeout`; the first success after that
-//! ends it. Each failure takes `weight / max_fails` off the effective weight (not below 0), each turn gives 1 back. A
-//! failure is an attempt that was refused, lost or timed out. Errors count only if they are retried (`proxy_next_upstream`).
+//! A server with `max_fails` failures gets no requests for `fail_timeout`, and then one trial
+//! request per `fail_timeout` until one succeeds. Each failure lowers the server's *effective
+//! weight* by `weight / max_fails`, down to 0, and each turn raises it by 1. Refused, lost and
+//! timed-out attempts are failures. Error responses count only if they are retried
+//! (`proxy_next_upstream`).
 //!
-//! Different from NGINX: weights are real numbers, and time is in nanoseconds instead of seconds.
+//! Source: `ngx_http_upstream_round_robin.c` and the `least_conn`, `random` and `least_time`
+//! modules. Unlike in NGINX, weights are real numbers and times are in nanoseconds instead of
+//! seconds.
 //!
-//! **Speed.** NGINX scans all servers. Here those of one weight and one score are in a queue, in the order of what the
-//! scan compares: O(weights + log servers) for a selection.
+//! # Avoiding the scan
 //!
-//! 1. In a turn every fit server with the least score gains its effective weight, and the one selected loses the sum. So
-//!    the order within a queue stays, and what all of it have gained is one number: their weight times its turns.
-//! 2. The rank in a queue is that number less the current weight. Both are exact if weights are whole numbers.
-//! 3. Servers without their whole effective weight gain other amounts. They are in no queue but in the list `weak`.
-//! 4. A request raises the score of the server selected. This one is parked: it enters the queue of its new score when the
-//!    least score exceeds the one it had. Mostly its response comes before.
+//! NGINX scans all servers for each selection. Here, servers with the same weight and score share a
+//! priority queue, so a selection costs O(distinct weights + log servers).
+//!
+//! 1. In a *turn*, every usable server with the lowest score adds its effective weight to its
+//!    *current weight*. The server with the highest current weight is selected and loses the sum of
+//!    all gains. The servers of one queue gain equally, so their order is stable and their total
+//!    gain is one number: their weight times the queue's turns.
+//! 2. A server's *rank* in a queue is that number minus its current weight. Both are exact if the
+//!    weights are whole numbers.
+//! 3. Servers with a reduced effective weight gain different amounts. They are kept in the list
+//!    `degraded` instead of a queue.
+//! 4. Sending a request raises the selected server's score. The server is *parked*: it joins the
+//!    queue of its new score only once the lowest score exceeds its old one. Usually its response
+//!    arrives first, which saves the move.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -26,55 +37,63 @@ use crate::base::tournament::{number, ordered};
 use crate::model::failure::FailureKind;
 
 settings! {
+    /// The settings that all NGINX policies share.
     #[derive(Copy, Eq)]
     pub struct NginxConfig {
-        /// Failures after which a server gets nothing for the fail_timeout; 0: never. Lower: failures have more
-        /// weight.
+        /// Number of failures after which a server gets no requests for `fail_timeout`. 0 disables
+        /// failure detection.
         "max_fails" => max_fails: u32 = 1, count(..).of("failures");
-        /// How long a server that has failed gets nothing, and then one request. Longer: fewer requests are lost
-        /// on it.
+        /// How long a failed server gets no requests. After that, it gets one trial request per
+        /// period until one succeeds.
         "fail_timeout" => fail_timeout_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
+/// The state of one server.
 #[derive(Debug, Default)]
 struct Peer {
+    /// Index of the server's configured weight in [`Peers::classes`].
     class: u32,
-    /// Where the server is, and its rank there as [`ordered`].
+    /// Index of the queue that the server is in, if any.
     queue: Option<u32>,
+    /// The server's rank in that queue, encoded by [`ordered`].
     rank: u64,
-    /// It is in the list of parked servers.
+    /// Whether the server is in [`Peers::parked`].
     is_parked: bool,
-    effective: f64,
-    /// 0 in a queue: its rank tells.
-    current: f64,
+    effective_weight: f64,
+    /// The current weight. It is 0 while the server is in a queue, where `rank` encodes it.
+    current_weight: f64,
     fails: u32,
-    /// It was selected again a `fail_timeout` after its last failure.
+    /// Whether the server was selected again at least `fail_timeout` after its last failure.
     is_on_trial: bool,
-    /// Last failure, or the last selection that came a `fail_timeout` after this.
+    /// NGINX's `checked`: the time of the last failure, or of the last selection that came more
+    /// than `fail_timeout` after the previous value.
     checked_ns: Option<Nanos>,
 }
 
-/// The bits of a score, which have its order, and a class.
+/// Identifies a queue: the bits of a score, which sort like the score, and a weight class.
 type Key = (u64, u32);
 
-/// Servers of one weight and one score.
+/// The servers that have the same weight and score.
 #[derive(Debug)]
 struct Queue {
     key: Key,
+    /// Number of turns in which this queue has taken part.
     turns: f64,
     servers: usize,
-    /// The order of its servers, each as rank and number in one. Some entries are out of date.
+    /// A min-heap of entries that pack a rank above a server ID. Outdated entries are dropped
+    /// lazily.
     order: BinaryHeap<Reverse<u128>>,
 }
 
 impl Queue {
-    /// The first server. `place`: of this queue.
+    /// Returns the server with the lowest rank. `queue_index` is the index of this queue.
     #[inline]
-    fn first(&mut self, place: u32, all: &[Peer]) -> Option<u32> {
+    fn first(&mut self, queue_index: u32, peers: &[Peer]) -> Option<u32> {
         while let Some(entry) = self.order.peek() {
-            if is_current(entry, place, all) {
+            if is_current(entry, queue_index, peers) {
                 return Some(entry.0 as u32);
             }
             self.order.pop();
@@ -82,37 +101,39 @@ impl Queue {
         None
     }
 
-    /// Enters the rank of a server that is here.
+    /// Adds an entry with the current rank of a server that belongs to this queue.
     #[inline]
-    fn push(&mut self, place: u32, server: u32, all: &[Peer]) {
-        let rank = all[server as usize].rank;
+    fn push(&mut self, queue_index: u32, server: u32, peers: &[Peer]) {
+        let rank = peers[server as usize].rank;
         self.order
             .push(Reverse(u128::from(rank) << 32 | u128::from(server)));
         if self.order.len() > 4 * self.servers + 64 {
-            self.clean(place, all);
+            self.compact(queue_index, peers);
         }
     }
 
+    /// Drops outdated and duplicate entries.
     #[cold]
-    fn clean(&mut self, place: u32, all: &[Peer]) {
+    fn compact(&mut self, queue_index: u32, peers: &[Peer]) {
         let mut entries = std::mem::take(&mut self.order).into_vec();
-        entries.retain(|entry| is_current(entry, place, all));
-        // Servers that left and came back with the same rank have several.
+        entries.retain(|entry| is_current(entry, queue_index, peers));
+        // A server that left and returned with the same rank has several current entries.
         entries.sort_unstable();
         entries.dedup();
         self.order = entries.into();
     }
 }
 
+/// Returns whether a heap entry still matches its server's queue and rank.
 #[inline]
-fn is_current(&Reverse(entry): &Reverse<u128>, place: u32, all: &[Peer]) -> bool {
-    let peer = &all[entry as u32 as usize];
-    peer.rank == (entry >> 32) as u64 && peer.queue == Some(place)
+fn is_current(&Reverse(entry): &Reverse<u128>, queue_index: u32, peers: &[Peer]) -> bool {
+    let peer = &peers[entry as u32 as usize];
+    peer.rank == (entry >> 32) as u64 && peer.queue == Some(queue_index)
 }
 
-/// Changes a list that is in order of keys.
+/// Inserts or replaces `key` in a list that is sorted by key, or removes it if `value` is `None`.
 #[inline(never)]
-fn set<K: Ord + Copy, V>(list: &mut Vec<(K, V)>, key: K, value: Option<V>) {
+fn set_sorted<K: Ord + Copy, V>(list: &mut Vec<(K, V)>, key: K, value: Option<V>) {
     match (list.binary_search_by_key(&key, |&(key, _)| key), value) {
         (Ok(at), Some(value)) => list[at].1 = value,
         (Ok(at), None) => _ = list.remove(at),
@@ -121,39 +142,44 @@ fn set<K: Ord + Copy, V>(list: &mut Vec<(K, V)>, key: K, value: Option<V>) {
     }
 }
 
-/// All servers. As a policy: smooth weighted round robin.
+/// NGINX's state for all servers. As a [`Policy`], it is smooth weighted round robin.
 #[derive(Debug, Default)]
 pub struct Peers {
-    all: Vec<Peer>,
+    peers: Vec<Peer>,
     config: NginxConfig,
-    /// By [`FailureKind`]: whether it counts.
-    counts: [bool; FailureKind::COUNT],
-    /// There is no other server: it gets requests whatever its failures.
+    /// Whether each [`FailureKind`] counts as a failure of the server.
+    is_failure: [bool; FailureKind::COUNT],
+    /// Whether only one server is known. It then gets requests regardless of its failures.
     is_single: bool,
-    /// The different weights of servers.
+    /// The distinct configured weights.
     classes: Vec<f64>,
     queues: Vec<Queue>,
-    places: BTreeMap<Key, u32>,
-    /// Entered last: the next server mostly goes there too.
-    entered: u32,
-    /// Places of the queues with servers, in order of keys.
-    open: Vec<(Key, u32)>,
-    /// The fit servers without their whole effective weight, in order of ids, and their scores.
-    weak: Vec<(u32, f64)>,
-    /// Selected last. In a queue, but without an entry there.
+    queue_indices: BTreeMap<Key, u32>,
+    /// The queue that was looked up last. The next lookup is usually for the same one.
+    last_queue_index: u32,
+    /// The keys and indices of the non-empty queues, sorted by key.
+    active_queues: Vec<(Key, u32)>,
+    /// The usable servers with a reduced effective weight and their scores, sorted by ID.
+    degraded: Vec<(u32, f64)>,
+    /// The server that was selected last. It still belongs to its queue but has no entry with its
+    /// new rank yet.
     selected: Option<u32>,
-    /// Servers whose scores are above `parked_above`, except for those that have entered a queue since.
+    /// Servers that left their queues with scores above `parked_above`. Some may have rejoined a
+    /// queue since.
     parked: Vec<u32>,
     parked_above: f64,
+    /// The servers that must be repositioned before the next selection.
     pub watch: Watch,
-    /// When the passing of time changes a server.
-    due: BinaryHeap<Reverse<(Nanos, u32)>>,
-    /// The score of a server changes when it has not been checked for this time, and again each time it has passed.
+    /// Times at which a server's usability or score changes without an event.
+    timers: BinaryHeap<Reverse<(Nanos, u32)>>,
+    /// If set, a server's score changes whenever another such period has passed since it was last
+    /// checked.
     pub fades_ns: Option<Nanos>,
 }
 
 impl Peers {
-    pub fn new(fleet: &Fleet, config: NginxConfig) -> Self {
+    /// Creates the state with every server at its full weight.
+    pub fn new(context: &Fleet, config: NginxConfig) -> Self {
         let mut classes: Vec<f64> = Vec::new();
         let peer = |&weight: &f64| {
             let known = classes
@@ -165,11 +191,11 @@ impl Peers {
             });
             Peer {
                 class: class as u32,
-                effective: weight,
+                effective_weight: weight,
                 ..Peer::default()
             }
         };
-        let mut counts = [false; FailureKind::COUNT];
+        let mut is_failure = [false; FailureKind::COUNT];
         let always = [
             FailureKind::Refused,
             FailureKind::Lost,
@@ -177,37 +203,38 @@ impl Peers {
         ];
         always
             .iter()
-            .chain(&fleet.retry_on)
-            .for_each(|&kind| counts[kind as usize] = true);
-        let all = fleet.weights.iter().map(peer).collect();
+            .chain(&context.retry_on)
+            .for_each(|&kind| is_failure[kind as usize] = true);
+        let peers = context.weights.iter().map(peer).collect();
         Self {
-            all,
+            peers,
             config,
-            counts,
+            is_failure,
             classes,
             parked_above: f64::INFINITY,
             ..Self::default()
         }
     }
 
+    /// Returns the configured weight of `server`.
     pub fn weight(&self, server: u32) -> f64 {
-        self.classes[self.all[server as usize].class as usize]
+        self.classes[self.peers[server as usize].class as usize]
     }
 
-    /// Time since a server was checked; `Nanos::MAX`: never.
+    /// Returns the time since `server` was last checked, or `Nanos::MAX` if it never was.
     pub fn unchecked_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
-        self.all[server as usize]
+        self.peers[server as usize]
             .checked_ns
             .map_or(Nanos::MAX, |checked_ns| at_ns - checked_ns)
     }
 
-    /// It gets no requests while it was checked within the `fail_timeout`.
+    /// Returns whether `server` has reached `max_fails`.
     fn has_failed(&self, server: u32) -> bool {
         let max_fails = self.config.max_fails;
-        max_fails > 0 && self.all[server as usize].fails >= max_fails
+        max_fails > 0 && self.peers[server as usize].fails >= max_fails
     }
 
-    /// Whether a server may be selected.
+    /// Returns whether `server` is eligible and is not waiting out its `fail_timeout`.
     #[inline]
     pub fn is_fit(&self, candidates: &Candidates<'_>, server: u32) -> bool {
         let NginxConfig {
@@ -221,131 +248,136 @@ impl Peers {
                 && self.unchecked_ns(server, candidates.at_ns()) <= fail_timeout_ns)
     }
 
+    /// Records that `server` was selected, which starts a trial if its `fail_timeout` has passed.
+    /// Returns its ID.
     pub fn select(&mut self, server: u32, at_ns: Nanos) -> ServerId {
         if self.unchecked_ns(server, at_ns) > self.config.fail_timeout_ns {
-            self.all[server as usize].is_on_trial = true;
-            self.check(server, at_ns);
+            self.peers[server as usize].is_on_trial = true;
+            self.mark_checked(server, at_ns);
         }
         ServerId(server)
     }
 
-    fn check(&mut self, server: u32, at_ns: Nanos) {
-        self.all[server as usize].checked_ns = Some(at_ns);
+    fn mark_checked(&mut self, server: u32, at_ns: Nanos) {
+        self.peers[server as usize].checked_ns = Some(at_ns);
         self.watch.note(ServerId(server));
-        let fit_again_ns = self
+        let usable_again_ns = self
             .has_failed(server)
             .then_some(self.config.fail_timeout_ns + 1);
-        let after_ns = fit_again_ns.into_iter().chain(self.fades_ns);
-        self.due
+        let after_ns = usable_again_ns.into_iter().chain(self.fades_ns);
+        self.timers
             .extend(after_ns.map(|after_ns| Reverse((at_ns.saturating_add(after_ns), server))));
     }
 
-    /// The fit server with the lowest `score / weight`; smooth weighted round robin among equal ones, or if it
-    /// `always_turns` also of a single one, which then regains effective weight.
+    /// Selects the usable server with the lowest `score / weight`, breaking ties by smooth weighted
+    /// round robin.
+    ///
+    /// With `always_advances`, a turn takes place even without a tie, so a lone server also regains
+    /// effective weight.
     pub fn least(
         &mut self,
         candidates: &Candidates<'_>,
-        always_turns: bool,
+        always_advances: bool,
         score: impl Fn(&Self, u32) -> f64,
     ) -> Option<ServerId> {
         self.update(candidates, &score);
-        let mut least = self.least_score();
-        if least > self.parked_above {
+        let mut lowest = self.lowest_score();
+        if lowest > self.parked_above {
             self.parked_above = f64::INFINITY;
             for server in self.parked.drain(..) {
-                self.all[server as usize].is_parked = false;
+                self.peers[server as usize].is_parked = false;
                 self.watch.note(ServerId(server));
             }
             self.update(candidates, &score);
-            least = self.least_score();
+            lowest = self.lowest_score();
         }
         let Self {
-            all,
+            peers,
             classes,
             queues,
-            open,
-            weak,
+            active_queues,
+            degraded,
             ..
         } = self;
         let (mut best, mut total, mut count) = ((f64::NEG_INFINITY, u32::MAX), 0.0, 0);
-        let mut join = |servers: usize, server: u32, current: f64, gain: f64| {
+        let mut join = |servers: usize, server: u32, current_weight: f64, gain: f64| {
             count += servers;
             total += gain * servers as f64;
-            let after = current + gain;
+            let after = current_weight + gain;
             if after > best.0 || (after >= best.0 && server < best.1) {
                 best = (after, server);
             }
         };
-        for &(_, place) in open
+        for &(_, queue_index) in active_queues
             .iter()
-            .take_while(|((score, _), _)| *score == least.to_bits())
+            .take_while(|((score, _), _)| *score == lowest.to_bits())
         {
-            let queue = &mut queues[place as usize];
-            // It has the most of its queue.
-            if let Some(server) = queue.first(place, all) {
+            let queue = &mut queues[queue_index as usize];
+            // The first server of a queue has its highest current weight.
+            if let Some(server) = queue.first(queue_index, peers) {
                 let weight = classes[queue.key.1 as usize];
-                let current = weight * queue.turns - number(all[server as usize].rank);
-                join(queue.servers, server, current, weight);
+                let current_weight = weight * queue.turns - number(peers[server as usize].rank);
+                join(queue.servers, server, current_weight, weight);
                 queue.turns += 1.0;
             }
         }
-        for &(server, _) in weak.iter().filter(|(_, score)| *score <= least) {
+        for &(server, _) in degraded.iter().filter(|(_, score)| *score <= lowest) {
             let Peer {
-                effective, current, ..
-            } = all[server as usize];
-            join(1, server, current, effective);
+                effective_weight, current_weight, ..
+            } = peers[server as usize];
+            join(1, server, current_weight, effective_weight);
         }
         let (_, server) = best;
         if count == 0 {
             return None;
         }
-        // A server that was alone in a queue has gained what it loses.
-        if always_turns || count > 1 || all[server as usize].queue.is_some() {
-            if !weak.is_empty() {
-                self.turn_weak(least);
+        // A lone server in a queue has already gained through `turns`, so it must lose too.
+        if always_advances || count > 1 || peers[server as usize].queue.is_some() {
+            if !degraded.is_empty() {
+                self.advance_degraded(lowest);
             }
-            let peer = &mut self.all[server as usize];
+            let peer = &mut self.peers[server as usize];
             if peer.queue.is_some() {
                 peer.rank = ordered(number(peer.rank) + total);
                 self.selected = Some(server);
             } else {
-                peer.current -= total;
+                peer.current_weight -= total;
                 self.watch.note(ServerId(server));
             }
         }
         Some(self.select(server, candidates.at_ns()))
     }
 
-    fn least_score(&self) -> f64 {
+    fn lowest_score(&self) -> f64 {
         let first = self
-            .open
+            .active_queues
             .first()
             .map_or(f64::INFINITY, |&((score, _), _)| f64::from_bits(score));
-        self.weak
+        self.degraded
             .iter()
-            .fold(first, |least, &(_, score)| least.min(score))
+            .fold(first, |lowest, &(_, score)| lowest.min(score))
     }
 
-    /// Brings the queues up to date.
+    /// Moves every server that may have changed to the queue or list where it now belongs.
     fn update(&mut self, candidates: &Candidates<'_>, score: &impl Fn(&Self, u32) -> f64) {
         if let Some(server) = self.selected.take()
-            && let Some(place) = self.all[server as usize].queue
+            && let Some(queue_index) = self.peers[server as usize].queue
         {
-            self.queues[place as usize].push(place, server, &self.all);
+            self.queues[queue_index as usize].push(queue_index, server, &self.peers);
         }
-        while let Some(&Reverse((due_ns, server))) = self.due.peek()
+        while let Some(&Reverse((due_ns, server))) = self.timers.peek()
             && due_ns <= candidates.at_ns()
         {
-            self.due.pop();
+            self.timers.pop();
             self.watch.note(ServerId(server));
-            let checked_ns = self.all[server as usize].checked_ns.unwrap_or(0);
+            let checked_ns = self.peers[server as usize].checked_ns.unwrap_or(0);
             let is_valid =
                 |&ns: &Nanos| due_ns > checked_ns && (due_ns - checked_ns).is_multiple_of(ns);
             let next_ns = self
                 .fades_ns
                 .filter(is_valid)
                 .map(|ns| due_ns.saturating_add(ns));
-            self.due
+            self.timers
                 .extend(next_ns.map(|next_ns| Reverse((next_ns, server))));
         }
         if self.is_single != candidates.is_single() {
@@ -356,93 +388,96 @@ impl Peers {
         watch.update(candidates, |server| {
             let is_fit = self.is_fit(candidates, server);
             let score = is_fit.then(|| score(self, server) / self.weight(server));
-            self.place(server, score)
+            self.reposition(server, score)
         });
         self.watch = watch;
     }
 
-    /// Enters a server with its score; `None`: it is unfit. Returns whether this was a change.
+    /// Moves a server to the queue or list for `score`, which is `None` if it is not usable.
+    /// Returns whether its queue changed, apart from leaving the parked list.
     #[inline]
-    fn place(&mut self, server: u32, score: Option<f64>) -> bool {
+    fn reposition(&mut self, server: u32, score: Option<f64>) -> bool {
         let Peer {
             class,
             queue,
             is_parked,
-            effective,
+            effective_weight,
             ..
-        } = self.all[server as usize];
-        let is_whole = effective >= self.classes[class as usize];
-        if !is_whole || !self.weak.is_empty() {
-            set(&mut self.weak, server, score.filter(|_| !is_whole));
+        } = self.peers[server as usize];
+        let has_full_weight = effective_weight >= self.classes[class as usize];
+        if !has_full_weight || !self.degraded.is_empty() {
+            set_sorted(&mut self.degraded, server, score.filter(|_| !has_full_weight));
         }
         let key = score
-            .filter(|_| is_whole)
+            .filter(|_| has_full_weight)
             .map(|score| (score.to_bits(), class));
-        if queue.map(|place| self.queues[place as usize].key) == key {
+        if queue.map(|queue_index| self.queues[queue_index as usize].key) == key {
             return false;
         }
-        self.leave(server);
+        self.leave_queue(server);
         if let Some(key) = key {
-            let place = self.find(key);
+            let queue_index = self.queue_for(key);
             let (peer, queue) = (
-                &mut self.all[server as usize],
-                &mut self.queues[place as usize],
+                &mut self.peers[server as usize],
+                &mut self.queues[queue_index as usize],
             );
-            peer.queue = Some(place);
-            let current = std::mem::take(&mut peer.current);
-            peer.rank = ordered(self.classes[class as usize] * queue.turns - current);
+            peer.queue = Some(queue_index);
+            let current_weight = std::mem::take(&mut peer.current_weight);
+            peer.rank = ordered(self.classes[class as usize] * queue.turns - current_weight);
             queue.servers += 1;
             if queue.servers == 1 {
-                set(&mut self.open, key, Some(place));
+                set_sorted(&mut self.active_queues, key, Some(queue_index));
             }
-            queue.push(place, server, &self.all);
+            queue.push(queue_index, server, &self.peers);
         }
         queue.is_some() || !is_parked
     }
 
-    fn leave(&mut self, server: u32) {
-        let peer = &mut self.all[server as usize];
-        if let Some(place) = peer.queue.take() {
-            let queue = &mut self.queues[place as usize];
-            peer.current = self.classes[peer.class as usize] * queue.turns - number(peer.rank);
+    /// Removes a server from its queue, if any, and restores its explicit current weight.
+    fn leave_queue(&mut self, server: u32) {
+        let peer = &mut self.peers[server as usize];
+        if let Some(queue_index) = peer.queue.take() {
+            let queue = &mut self.queues[queue_index as usize];
+            peer.current_weight = self.classes[peer.class as usize] * queue.turns - number(peer.rank);
             queue.servers -= 1;
             if queue.servers == 0 {
-                set(&mut self.open, queue.key, None);
+                set_sorted(&mut self.active_queues, queue.key, None);
             }
         }
     }
 
-    /// A request was sent to a server, which raises its score.
+    /// Records that a request was sent to `server`, which raises its score. Parks the server if it
+    /// was just selected.
     pub fn sent(&mut self, server: ServerId) {
         if self.selected != Some(server.0) {
             return self.watch.note(server);
         }
         self.selected = None;
-        let peer = &mut self.all[server.index()];
-        if let Some(place) = peer.queue {
-            let (score, _) = self.queues[place as usize].key;
+        let peer = &mut self.peers[server.index()];
+        if let Some(queue_index) = peer.queue {
+            let (score, _) = self.queues[queue_index as usize].key;
             self.parked_above = self.parked_above.min(f64::from_bits(score));
             if !std::mem::replace(&mut peer.is_parked, true) {
                 self.parked.push(server.0);
             }
-            self.leave(server.0);
+            self.leave_queue(server.0);
         }
     }
 
-    /// The place of a queue.
+    /// Returns the index of the queue with this key, creating the queue if necessary.
     #[inline]
-    fn find(&mut self, key: Key) -> u32 {
+    fn queue_for(&mut self, key: Key) -> u32 {
         let Self {
             queues,
-            places,
-            entered,
+            queue_indices,
+            last_queue_index,
             ..
         } = self;
         if queues
-            .get(*entered as usize)
+            .get(*last_queue_index as usize)
             .is_none_or(|queue| queue.key != key)
         {
-            *entered = *places.entry(key).or_insert_with(|| {
+            *last_queue_index = *queue_indices.entry(key).or_insert_with(|| {
                 queues.push(Queue {
                     key,
                     turns: 0.0,
@@ -452,15 +487,16 @@ impl Peers {
                 queues.len() as u32 - 1
             });
         }
-        *entered
+        *last_queue_index
     }
 
-    /// Servers with the least score and without their whole effective weight gain what they have of it.
-    fn turn_weak(&mut self, least: f64) {
-        for &(server, _) in self.weak.iter().filter(|(_, score)| *score <= least) {
-            let peer = &mut self.all[server as usize];
-            peer.current += peer.effective;
-            peer.effective = self.classes[peer.class as usize].min(peer.effective + 1.0);
+    /// Runs one turn for the degraded servers with the lowest score: each gains its effective
+    /// weight, which then recovers by 1.
+    fn advance_degraded(&mut self, lowest: f64) {
+        for &(server, _) in self.degraded.iter().filter(|(_, score)| *score <= lowest) {
+            let peer = &mut self.peers[server as usize];
+            peer.current_weight += peer.effective_weight;
+            peer.effective_weight = self.classes[peer.class as usize].min(peer.effective_weight + 1.0);
             self.watch.note(ServerId(server));
         }
     }
@@ -485,12 +521,12 @@ impl Policy for Peers {
         if self.config.capacity_gate || response.status == Some(Status::Full) {
             self.watch.note_response(server, state, response);
         }
-        // A client that gives up says nothing about the server.
+        // An abandoned request says nothing about the server's health.
         let Some(status) = response.status else {
             return;
         };
-        let peer = &mut self.all[server.index()];
-        if FailureKind::of(status).is_none_or(|kind| !self.counts[kind as usize]) {
+        let peer = &mut self.peers[server.index()];
+        if FailureKind::of(status).is_none_or(|kind| !self.is_failure[kind as usize]) {
             if peer.is_on_trial && peer.fails > 0 {
                 peer.fails = 0;
                 self.watch.note(server);
@@ -501,8 +537,8 @@ impl Policy for Peers {
         peer.is_on_trial = false;
         if self.config.max_fails > 0 {
             let loss = self.classes[peer.class as usize] / f64::from(self.config.max_fails);
-            peer.effective = (peer.effective - loss).max(0.0);
+            peer.effective_weight = (peer.effective_weight - loss).max(0.0);
         }
-        self.check(server.0, response.at_ns);
+        self.mark_checked(server.0, response.at_ns);
     }
 }

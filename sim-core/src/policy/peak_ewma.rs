@@ -1,27 +1,36 @@
-//! Peak EWMA: of two random servers the one with the lower latency times load. O(1).
+//! Peak EWMA: selects the one of two random servers with the lower product of latency and load.
 //!
-//! Source: Finagle `PeakEwma.scala`, tower `load/peak_ewma.rs`; Linkerd's only policy. Signal: the load balancer's own
-//! round-trip times and in-flight requests.
+//! The policy uses only the load balancer's own round-trip times and in-flight requests. A server's
+//! cost jumps up to a longer round trip immediately. Otherwise it moves toward the new value: `cost
+//! = cost * w + rtt * (1 - w)`, where `w = exp(-dt / tau)` and `dt` is the time since the cost was
+//! last read. As in both sources, a read counts as a round trip of 0, so the cost of an unused
+//! server decays until it is tried again.
 //!
-//! The cost of a server jumps to a longer round trip at once, and otherwise moves towards the new one: `cost = cost w +
-//! rtt (1 - w)`, `w = exp(-dt / tau)`, where `dt` is the time since the cost was last read. Reading counts as a round
-//! trip of 0, as in both sources: so costs fall while a server is not used, and it is tried again. The load is `cost
-//! (in flight + 1)`; before the first response, with requests in flight, 2^47 ns + in flight, so that a new server gets
-//! one request at a time. The first server drawn wins ties.
+//! The load is `cost * (in_flight + 1)`. A server that has requests in flight but has never
+//! responded has the load `2^47 + in_flight`, so a new server gets one request at a time. The first
+//! server drawn wins ties.
+//!
+//! Cost: O(1). Source: Finagle `PeakEwma.scala` and tower `load/peak_ewma.rs`. This is Linkerd's
+//! only policy.
 
 use super::prelude::*;
 
-/// The load of a server that has not responded but has requests in flight: the largest 64-bit number divided by 2^16.
-const UNKNOWN: f64 = (i64::MAX >> 16) as f64;
+/// The base load of a server that has requests in flight but has never responded.
+const UNMEASURED_PENALTY: f64 = (i64::MAX >> 16) as f64;
 
 settings! {
+    /// Settings of the `peak_ewma` policy.
     pub struct PeakEwmaConfig {
-        /// Time constant with which old round trips are forgotten. Shorter: slow servers are tried again sooner.
+        /// Time constant with which old round-trip times decay. With a shorter one, slow servers
+        /// are tried again sooner.
         "tau" => tau_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
-        /// What a server is taken to need before it has answered. none: one request at a time until it has.
+        /// Round-trip time assumed for a server before its first response. `none`: send it one
+        /// request at a time until it responds.
         "default_rtt" => default_rtt_ns: Option<Nanos> = None, Or("none", POSITIVE_TIME);
-        /// What a failed attempt counts as; none: as long as it took. none: a server that fails fast looks fast.
+        /// Round-trip time recorded for a failed attempt. `none`: its actual duration, so a server
+        /// that fails fast looks fast.
         "failure_penalty" => failure_penalty_ns: Option<Nanos> = None, Or("none", POSITIVE_TIME);
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -34,13 +43,13 @@ impl Parameters for PeakEwmaConfig {
         }
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let cost = Cost {
             ns: self.default_rtt_ns.unwrap_or(0) as f64,
-            seen_ns: None,
+            updated_ns: None,
         };
         boxed(PeakEwma {
-            costs: vec![cost; fleet.servers as usize],
+            costs: vec![cost; context.servers as usize],
             config: self.clone(),
         })
     }
@@ -52,17 +61,18 @@ struct PeakEwma {
     config: PeakEwmaConfig,
 }
 
+/// The peak-sensitive moving average of one server's round-trip time.
 #[derive(Clone, Debug)]
 struct Cost {
     ns: f64,
-    /// When it was last read or changed.
-    seen_ns: Option<Nanos>,
+    /// When the cost was last read or changed.
+    updated_ns: Option<Nanos>,
 }
 
 impl Cost {
     fn observe(&mut self, rtt_ns: f64, at_ns: Nanos, tau_ns: Nanos) {
-        let since_ns = self.seen_ns.map_or(0, |seen_ns| at_ns - seen_ns);
-        self.seen_ns = Some(at_ns);
+        let since_ns = self.updated_ns.map_or(0, |updated_ns| at_ns - updated_ns);
+        self.updated_ns = Some(at_ns);
         if rtt_ns > self.ns {
             self.ns = rtt_ns;
         } else if since_ns > 0 {
@@ -74,7 +84,7 @@ impl Cost {
     fn load(&mut self, in_flight: u32, at_ns: Nanos, tau_ns: Nanos) -> f64 {
         self.observe(0.0, at_ns, tau_ns);
         if self.ns == 0.0 && in_flight > 0 {
-            UNKNOWN + f64::from(in_flight)
+            UNMEASURED_PENALTY + f64::from(in_flight)
         } else {
             self.ns * (f64::from(in_flight) + 1.0)
         }
@@ -112,13 +122,13 @@ mod tests {
         let tau_ns = 1_000;
         let mut cost = Cost {
             ns: 0.0,
-            seen_ns: None,
+            updated_ns: None,
         };
         assert_eq!(cost.load(0, 5, tau_ns), 0.0);
-        assert_eq!(cost.load(2, 5, tau_ns), UNKNOWN + 2.0);
+        assert_eq!(cost.load(2, 5, tau_ns), UNMEASURED_PENALTY + 2.0);
         cost.observe(700.0, 10, tau_ns);
         assert_eq!(cost.load(3, 10, tau_ns), 2_800.0);
-        // One time constant later 1/e is left, however often the cost was read.
+        // After one time constant, 1/e remains regardless of how often the cost was read.
         for at_ns in [300, 500, 1_010] {
             cost.load(0, at_ns, tau_ns);
         }

@@ -1,14 +1,18 @@
-//! gRPC's default: all requests of a load balancer go to one server until that is no longer eligible. O(1).
+//! gRPC's default policy: sends all requests to one server until it is no longer eligible.
 //!
-//! Source: grpc-go `balancer/pickfirst`. A client connects to the first address that answers, and to another one only
-//! when that connection breaks. Different from gRPC: the next server is drawn anew, not looked up in the list again.
+//! A gRPC client connects to the first address that responds, and moves to another only when that
+//! connection breaks. Unlike gRPC, this policy draws the next server afresh instead of walking the
+//! same shuffled list again.
+//!
+//! Cost: O(1). Source: grpc-go `balancer/pickfirst`.
 
 use super::prelude::*;
 
 settings! {
+    /// Settings of the `pick_first` policy.
     pub struct PickFirstConfig {
-        /// Each node has the servers in an order of its own, as many name servers give them. false: all nodes take
-        /// the first one in the file.
+        /// Give each load balancer the servers in a random order, as many DNS servers do. If false,
+        /// all load balancers use the first server in the file.
         "shuffle" => shuffle: bool = true, Flag;
     }
 }
@@ -38,7 +42,7 @@ impl Policy for PickFirst {
                 candidates.eligible(false).next()
             }
         });
-        // A server that is excluded from this selection only keeps its connection.
+        // Keep the connection if its server is excluded from this one selection only.
         if self.connected.is_none() || self.connected != candidates.excluded() {
             self.connected = server;
         }

@@ -1,56 +1,66 @@
-//! Prequal: probes random servers after each request and selects from a small pool of their responses. O(pool) per
-//! selection, O(128) per response.
+//! Prequal: probes random servers after each request, and selects from a small pool of probe
+//! responses.
 //!
-//! Source: Wydrowski, Kleinberg, Rumble, Archer, "Load is not what you should balance: Introducing Prequal", NSDI 2024,
-//! asynchronous mode; what is marked (ours) is not in it. A response to a probe has the requests in flight (RIF, in
-//! service and waiting) and the recent latency at about that RIF. The latency of an idle server decays
-//! (`heartbeat.latency_decay`, ours), otherwise a server with a few slow responses would never get a request again.
+//! A probe response contains the server's requests in flight (RIF, in service and queued) and its
+//! recent latency at about that RIF.
 //!
-//! * **Pool.** At most `pool` responses, one per server: the newer replaces the older (ours). Removed are the oldest
-//!   when the pool overflows, those older than `max_age`, and those used `b` times, where `b` is rounded at random to
-//!   an adjacent whole number: `b = max(1, (1 + delta) / ((1 - pool / servers) probes - removals))`, without limit
-//!   where that is not positive. After each request `removals` responses are removed, in turn the oldest and the worst:
-//!   the hot one with the highest RIF, or the slowest if none is hot.
-//! * **Selection.** A response is hot if its RIF is above the value of rank `floor(hot_quantile 128)` in the last 128
-//!   responses; with rank 0 all are hot. Of the eligible servers: the cold one with the lowest latency, otherwise the
-//!   hot one with the lowest RIF. Ties: the lower of the other number, then the older response. With fewer than two
-//!   responses of eligible servers: a random server. Each request sent adds 1 to the RIF and counts as a use.
-//! * **Probes.** `probes` per request, to different random available servers; fractions add up.
+//! * **Probes.** Each request triggers `probes` probes to distinct random available servers.
+//!   Fractions accumulate.
+//! * **Selection.** A response is *hot* if its RIF exceeds the `hot_quantile` of the last 128
+//!   responses; if that quantile has rank 0, all are hot. The cold response with the lowest latency
+//!   wins, or else the hot one with the lowest RIF. Ties go to the lower value of the other metric,
+//!   then to the older response. With fewer than two responses from eligible servers, the choice is
+//!   random. Sending a request adds 1 to the RIF and counts as one use of the response.
+//! * **Pool.** It holds at most `pool` responses. A response is removed if it is the oldest in an
+//!   overflowing pool, is older than `max_age`, or has been used `b` times. Here `b = max(1, (1 +
+//!   delta) / ((1 - pool / servers) * probes - removals))`, randomly rounded, or unlimited if the
+//!   divisor is not positive. Each request also removes `removals` responses, alternating between
+//!   the oldest and the worst: the hot one with the highest RIF, or the slowest if none is hot.
 //!
-//! Near the capacity limit, with some servers slowed, the default is worse than two choices; lower quantiles last
-//! longer.
+//! Two rules are not in the paper. A server's new response replaces its previous one. The latency
+//! of an idle server decays (`heartbeat.latency_decay`), because a server with a few slow responses
+//! would otherwise never get another request.
+//!
+//! Near the capacity limit with some slow servers, the default settings do worse than
+//! `two_choices`; a lower `hot_quantile` sustains more load.
+//!
+//! Cost: O(pool) per selection, and up to 128 steps per probe response. Source: Wydrowski,
+//! Kleinberg, Rumble and Archer, "Load is not what you should balance: Introducing Prequal", NSDI
+//! 2024, asynchronous mode.
 
 use super::prelude::*;
 use crate::base::rng::split;
 use crate::base::sorted_window::SortedWindow;
 
-/// Responses that decide which RIF is hot.
-const RECENT: usize = 128;
+/// Number of recent probe responses from which the hot quantile is computed.
+const RIF_WINDOW: usize = 128;
 
 settings! {
+    /// Settings of the `prequal` policy.
     pub struct PrequalConfig {
-        /// Most answers to probes that a node keeps. More: older answers.
+        /// Maximum number of probe responses that a load balancer keeps. A larger pool holds older
+        /// responses.
         "pool" => pool: u32 = 16, count(2..=1_000);
-        /// Servers a node asks for each request; fractions add up. Fewer: fewer messages, and choices among
-        /// fewer.
+        /// Number of probes sent per request. Fractions accumulate across requests.
         "probes" => probes: f64 = 3.0, at_least(0.0).to(100.0);
-        /// Answers removed for each request, the oldest and the worst in turn; fractions add up. 0: slow servers
-        /// fill the pool.
+        /// Number of probe responses removed per request, alternating between the oldest and the
+        /// worst. Fractions accumulate. With 0, slow servers fill the pool.
         "removals" => removals: f64 = 1.0, at_least(0.0).to(100.0);
-        /// Older answers are removed. Longer: staler answers where requests are rare.
+        /// Age at which a probe response is discarded.
         "max_age" => max_age_ns: Nanos = SECOND, POSITIVE_TIME;
-        /// Share of recent answers, by requests in flight, that are not hot. 0: requests in flight alone decide;
-        /// 1: latency alone.
+        /// Quantile of recently probed in-flight counts above which a server is hot. With 0, only
+        /// in-flight requests decide; with 1, only latency.
         "hot_quantile" => hot_quantile: f64 = 0.840_896_415_253_714_6, at_least(0.0).to(1.0).of("share");
-        /// How much more often than needed a response may be used. More: rarely a random choice, and staler
-        /// answers.
+        /// Slack in the reuse limit of a probe response. A higher value makes an empty pool, and
+        /// thus a random choice, rarer, but uses staler responses.
         "delta" => delta: f64 = 1.0, at_least(0.0).to(100.0);
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
 impl PrequalConfig {
-    /// How often a response may be used; infinite: without limit.
+    /// Returns how often a probe response may be used, which can be infinite.
     fn uses(&self, servers: u32) -> f64 {
         let stay = 1.0 - f64::from(self.pool) / f64::from(servers);
         let surplus = stay * self.probes - self.removals;
@@ -70,8 +80,8 @@ impl Parameters for PrequalConfig {
         }
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
-        boxed(Prequal::new(self.clone(), fleet.servers, stream))
+    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+        boxed(Prequal::new(self.clone(), context.servers, stream))
     }
 }
 
@@ -80,25 +90,27 @@ struct Prequal {
     config: PrequalConfig,
     /// How often a response may be used, before rounding.
     uses: f64,
+    /// Random numbers for rounding `uses`.
     rounding: Stream,
-    /// Oldest first.
-    pool: Vec<Reply>,
-    /// Requests in flight in the last responses.
+    /// The probe responses, oldest first.
+    pool: Vec<ProbeResponse>,
+    /// The RIF values of the most recent probe responses.
     recent_rifs: SortedWindow<u32>,
-    /// Fractions of a probe and of a removal.
+    /// The accumulated fraction of a probe.
     probes_due: f64,
+    /// The accumulated fraction of a removal.
     removals_due: f64,
-    /// The next removal takes the worst.
-    takes_worst: bool,
+    /// Whether the next removal takes the worst response instead of the oldest.
+    removes_worst: bool,
 }
 
-/// A response to a probe.
+/// An entry of the pool.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Reply {
+struct ProbeResponse {
     server: u32,
     rif: u32,
     latency_ns: f32,
-    came_ns: Nanos,
+    arrived_ns: Nanos,
     uses_left: u32,
 }
 
@@ -109,27 +121,28 @@ impl Prequal {
             config,
             rounding: split(stream),
             pool: Vec::new(),
-            recent_rifs: SortedWindow::new(RECENT),
+            recent_rifs: SortedWindow::new(RIF_WINDOW),
             probes_due: 0.0,
             removals_due: 0.0,
-            takes_worst: false,
+            removes_worst: false,
         }
     }
 
-    /// The largest RIF that is not hot, if any.
-    fn most_cold(&self) -> Option<u32> {
+    /// Returns the highest RIF that is not hot, or `None` if every RIF is hot.
+    fn max_cold_rif(&self) -> Option<u32> {
         let rifs = self.recent_rifs.sorted();
         let rank = (self.config.hot_quantile * rifs.len() as f64) as usize;
-        rank.checked_sub(1).map(|place| rifs[place])
+        rank.checked_sub(1).map(|index| rifs[index])
     }
 
-    /// Orders responses, the best first: all cold ones before all hot ones.
-    fn rank(&self) -> impl Fn(&Reply) -> u64 + use<> {
-        let most_cold = self.most_cold();
-        move |reply| {
-            let is_hot = most_cold.is_none_or(|most| reply.rif > most);
-            // The bits order numbers that are not negative: 31 are enough.
-            let (rif, latency) = (u64::from(reply.rif), u64::from(reply.latency_ns.to_bits()));
+    /// Returns a sort key for responses. Lower is better, and all cold responses precede all hot
+    /// ones.
+    fn rank(&self) -> impl Fn(&ProbeResponse) -> u64 + use<> {
+        let max_cold_rif = self.max_cold_rif();
+        move |response| {
+            let is_hot = max_cold_rif.is_none_or(|max_rif| response.rif > max_rif);
+            // The bits of a non-negative `f32` sort like its value and fit into 31 bits.
+            let (rif, latency) = (u64::from(response.rif), u64::from(response.latency_ns.to_bits()));
             if is_hot {
                 1 << 63 | rif << 31 | latency
             } else {
@@ -138,8 +151,8 @@ impl Prequal {
         }
     }
 
-    fn remove_old(&mut self, at_ns: Nanos) {
-        let is_old = |reply: &Reply| at_ns - reply.came_ns > self.config.max_age_ns;
+    fn remove_expired(&mut self, at_ns: Nanos) {
+        let is_old = |response: &ProbeResponse| at_ns - response.arrived_ns > self.config.max_age_ns;
         if self.pool.first().is_some_and(is_old) {
             let old = self.pool.partition_point(is_old);
             self.pool.drain(..old);
@@ -149,17 +162,17 @@ impl Prequal {
 
 impl Policy for Prequal {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        self.remove_old(candidates.at_ns());
+        self.remove_expired(candidates.at_ns());
         let gate = self.config.capacity_gate;
         let rank = self.rank();
         let (mut best, mut count) = ((u64::MAX, 0), 0);
-        for reply in &self.pool {
-            if candidates.is_eligible(reply.server, gate) {
+        for response in &self.pool {
+            if candidates.is_eligible(response.server, gate) {
                 count += 1;
-                let rank = rank(reply);
-                // Equal ones are newer.
+                let rank = rank(response);
+                // The pool is in order of arrival, so the older response wins a tie.
                 if rank < best.0 {
-                    best = (rank, reply.server);
+                    best = (rank, response.server);
                 }
             }
         }
@@ -172,30 +185,30 @@ impl Policy for Prequal {
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        let Some(place) = self.pool.iter().position(|reply| reply.server == server.0) else {
+        let Some(index) = self.pool.iter().position(|response| response.server == server.0) else {
             return;
         };
-        let reply = &mut self.pool[place];
-        reply.rif += 1;
-        reply.uses_left -= 1;
-        if reply.uses_left == 0 {
-            self.pool.remove(place);
+        let response = &mut self.pool[index];
+        response.rif += 1;
+        response.uses_left -= 1;
+        if response.uses_left == 0 {
+            self.pool.remove(index);
         }
     }
 
-    fn on_note(&mut self, note: &SignalMessage, at_ns: Nanos) {
-        if note.kind != NoteKind::Probe {
+    fn on_note(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+        if signal.kind != NoteKind::Probe {
             return;
         }
-        self.remove_old(at_ns);
-        self.recent_rifs.add(note.load);
+        self.remove_expired(at_ns);
+        self.recent_rifs.add(signal.load);
         let known = self
             .pool
             .iter()
-            .position(|reply| reply.server == note.server);
+            .position(|response| response.server == signal.server);
         let is_full = self.pool.len() == self.config.pool as usize;
-        if let Some(place) = known.or(is_full.then_some(0)) {
-            self.pool.remove(place);
+        if let Some(index) = known.or(is_full.then_some(0)) {
+            self.pool.remove(index);
         }
         let mut uses_left = self.uses as u32;
         if uses_left < u32::MAX {
@@ -206,12 +219,12 @@ impl Policy for Prequal {
             load: rif,
             latency_ns,
             ..
-        } = *note;
-        self.pool.push(Reply {
+        } = *signal;
+        self.pool.push(ProbeResponse {
             server,
             rif,
             latency_ns,
-            came_ns: at_ns,
+            arrived_ns: at_ns,
             uses_left,
         });
     }
@@ -220,26 +233,26 @@ impl Policy for Prequal {
         &mut self,
         candidates: &Candidates<'_>,
         stream: &mut Stream,
-        out: &mut Vec<ServerId>,
+        targets: &mut Vec<ServerId>,
     ) {
         self.removals_due += self.config.removals;
         while self.removals_due >= 1.0 {
             self.removals_due -= 1.0;
-            let place = if self.takes_worst {
+            let index = if self.removes_worst {
                 let rank = self.rank();
-                (0..self.pool.len()).max_by_key(|&place| rank(&self.pool[place]))
+                (0..self.pool.len()).max_by_key(|&index| rank(&self.pool[index]))
             } else {
                 (0..self.pool.len()).next()
             };
-            if let Some(place) = place {
-                self.pool.remove(place);
+            if let Some(index) = index {
+                self.pool.remove(index);
             }
-            self.takes_worst = !self.takes_worst;
+            self.removes_worst = !self.removes_worst;
         }
         self.probes_due += self.config.probes;
         while self.probes_due >= 1.0 {
             self.probes_due -= 1.0;
-            out.extend(candidates.draw_other(false, out, stream).map(ServerId));
+            targets.extend(candidates.draw_other(false, targets, stream).map(ServerId));
         }
     }
 }
@@ -251,23 +264,24 @@ mod tests {
     use crate::policy::tests::{candidates, view};
     use proptest::prelude::*;
 
-    /// A policy that has received responses (server, RIF, latency, time), in a fleet of 100 servers.
+    /// Returns a policy for 100 servers that has received these (server, RIF, latency, time)
+    /// responses.
     fn policy(config: PrequalConfig, responses: &[(u32, u32, f32, Nanos)]) -> Prequal {
         let mut policy = Prequal::new(config, 100, &mut stream(1, 0, Purpose::Policy, 0));
         for &(server, load, latency_ns, at_ns) in responses {
-            let note = SignalMessage {
+            let signal = SignalMessage {
                 server,
                 load,
                 latency_ns,
                 ..SignalMessage::default()
             };
-            policy.on_note(&note, at_ns);
+            policy.on_note(&signal, at_ns);
         }
         policy
     }
 
     fn servers(policy: &Prequal) -> Vec<u32> {
-        policy.pool.iter().map(|reply| reply.server).collect()
+        policy.pool.iter().map(|response| response.server).collect()
     }
 
     fn choose(policy: &mut Prequal, at_ns: Nanos, seed: u64) -> u32 {
@@ -279,14 +293,15 @@ mod tests {
     }
 
     fn after_request(policy: &mut Prequal) -> Vec<ServerId> {
-        let (mut out, mut s) = (Vec::new(), stream(1, 0, Purpose::Policy, 2));
-        policy.probes(&candidates(&view(100, 1), 0, None), &mut s, &mut out);
-        out
+        let (mut targets, mut s) = (Vec::new(), stream(1, 0, Purpose::Policy, 2));
+        policy.probes(&candidates(&view(100, 1), 0, None), &mut s, &mut targets);
+        targets
     }
 
     #[test]
     fn reuse_is_as_published() {
-        // 2 / (0.84 * 3 - 1), 2 / (0.84 * 5 - 1) < 1, no surplus, fewer servers than the pool has room for.
+        // The cases: 2 / (0.84 * 3 - 1); a result below 1; no surplus of probes; fewer servers than
+        // the pool size.
         for (probes, servers, expected) in [
             (3.0, 100, 2.0 / 1.52),
             (5.0, 100, 1.0),
@@ -319,7 +334,7 @@ mod tests {
             assert_eq!(servers(&policy_of_3), expected);
         }
 
-        // Exactly 2 uses.
+        // This `delta` allows exactly 2 uses.
         let config = PrequalConfig {
             delta: 2.04,
             ..PrequalConfig::default()
@@ -328,12 +343,13 @@ mod tests {
         for (server, left) in [(4, Some((8, 1))), (5, Some((8, 1))), (4, None)] {
             used.on_send(ServerId(server), &ServerState::default(), 0);
             assert_eq!(
-                used.pool.first().map(|reply| (reply.rif, reply.uses_left)),
+                used.pool.first().map(|response| (response.rif, response.uses_left)),
                 left
             );
         }
 
-        // The oldest, then the hot one with the highest RIF, then the oldest; without a hot one the slowest.
+        // Removals take the oldest, the worst, and the oldest again. The worst is the hot response
+        // with the highest RIF, or the slowest if none is hot.
         let responses = [
             (0, 1, 5.0, 0),
             (1, 9, 1.0, 0),
@@ -375,13 +391,13 @@ mod tests {
                 "{hot_quantile}"
             );
         }
-        // One response is not enough.
+        // With a single response, the choice is random.
         let mut policy = policy(PrequalConfig::default(), &responses[..1]);
         assert!((0..50).any(|seed| choose(&mut policy, 0, seed) != 0));
     }
 
     proptest! {
-        /// Against the definition over all responses.
+        /// Compares the incremental quantile with one computed by sorting.
         #[test]
         fn hot_is_relative_to_the_last_responses(
             rifs in proptest::collection::vec(0_u32..30, 1..400),
@@ -389,11 +405,11 @@ mod tests {
         ) {
             let responses: Vec<_> = rifs.iter().map(|&rif| (0, rif, 0.0, 0)).collect();
             let config = PrequalConfig { hot_quantile, ..PrequalConfig::default() };
-            let mut last: Vec<u32> = rifs.iter().rev().take(RECENT).copied().collect();
+            let mut last: Vec<u32> = rifs.iter().rev().take(RIF_WINDOW).copied().collect();
             last.sort_unstable();
             let rank = (hot_quantile * last.len() as f64).floor() as usize;
             let expected = (rank > 0).then(|| last[rank - 1]);
-            prop_assert_eq!(policy(config, &responses).most_cold(), expected);
+            prop_assert_eq!(policy(config, &responses).max_cold_rif(), expected);
         }
     }
 }

@@ -1,100 +1,123 @@
-//! Defaults of real systems: of their policies (`presets.toml`), and of everything else (`systems.toml`).
+//! Defaults of real load balancers, loaded from two embedded files.
+//!
+//! A [`Preset`] (`presets.toml`) holds the settings of one policy of a real system. A [`System`]
+//! (`systems.toml`) holds everything else: health checks, retries and timeouts.
 
 use std::sync::LazyLock;
 
 use super::registry::PolicyConfig;
 use crate::document::prelude::*;
 
-/// A policy of a real system.
+/// A built-in policy with the settings that it has in a real system.
 #[derive(Clone, Debug)]
 pub struct Preset {
+    /// The name in scenario files, such as `envoy_least_request`.
     pub name: &'static str,
-    /// The system, and its own name for the policy.
+    /// The system and its name for the policy, for display.
     pub system: &'static str,
+    /// The name of the built-in policy that implements the preset.
     pub policy: &'static str,
-    /// Every parameter of the policy.
+    /// A value for every setting of that policy.
     pub settings: Vec<Setting>,
-    /// Settings outside the policy that the system has as well.
+    /// A note for users about related settings outside the policy. It may be empty.
     pub beside: &'static str,
-    /// It is no policy of the [`System`] whose name it begins with.
+    /// Whether the preset is independent of the [`System`] whose name is a prefix of its name.
     is_alone: bool,
 }
 
-/// What a real system does besides the selection of a server.
+/// The defaults of a real load balancer, apart from the settings of its policies.
 #[derive(Clone, Debug)]
 pub struct System {
-    /// Names of its policies begin with it.
+    /// The name in scenario files. The names of the system's presets begin with it.
     pub name: &'static str,
+    /// The product name, for display.
     pub title: &'static str,
-    /// The version that is meant by default.
+    /// The version that is simulated unless the scenario names another.
     pub version: &'static str,
-    /// What its usual configuration has besides a list of servers; empty: nothing.
+    /// Describes what a typical configuration adds to a list of servers. Empty if it adds nothing.
     pub usual: &'static str,
+    /// The settings that apply to every configuration.
     pub settings: Vec<Setting>,
-    /// Those of the usual configuration, of a list of servers and nothing else, and of health checks if there are any.
-    pub levels: [Vec<Setting>; 3],
+    /// Additional settings of the typical configuration (`[NAME.usual]`).
+    pub typical_settings: Vec<Setting>,
+    /// Additional settings of a configuration that only lists servers (`[NAME.plain]`).
+    pub plain_settings: Vec<Setting>,
+    /// Settings that apply whenever health checks are enabled (`[NAME.checks]`).
+    pub health_check_settings: Vec<Setting>,
 }
 
+/// One `key = value # source` line of `presets.toml` or `systems.toml`.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
+    /// The dotted key, as in a scenario file.
     pub key: &'static str,
-    /// First version of the system that has it; empty: all.
+    /// The first version of the system with this value. Empty if it applies to all versions.
     pub since: &'static str,
+    /// The value in TOML syntax.
     pub value: &'static str,
+    /// Where the value is documented or implemented in the real system.
     pub source: &'static str,
 }
 
-/// Which version and configuration of a system is meant.
+/// The version and configuration of a [`System`] that a scenario selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Variant {
+    /// A dotted version number, such as `3.0`.
     pub version: String,
+    /// Whether the configuration only lists servers, instead of being the typical one.
     pub is_plain: bool,
 }
 
-/// A policy with the parameters of a preset, which a scenario may have changed, or under another name.
+/// A policy that comes from a preset or system, or that the scenario has renamed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PresetPolicy {
+    /// The name in the scenario and in results.
     pub name: &'static str,
-    /// The preset, system or policy that it is. Its own name, unless the scenario gives it another.
+    /// The name of the underlying preset, system or policy. It equals `name` unless the scenario
+    /// renamed it.
     pub of: &'static str,
+    /// The policy, with any settings that the scenario overrides.
     pub policy: Box<PolicyConfig>,
-    /// `None`: only the policy is known, not the system around it.
+    /// The version and configuration of the system, or `None` if the policy belongs to no system.
     pub variant: Option<Variant>,
 }
 
+/// All presets, in the order of `presets.toml`.
 pub static PRESETS: LazyLock<Vec<Preset>> = LazyLock::new(|| {
     sections(include_str!("presets.toml"))
         .map(Preset::new)
         .collect()
 });
 
+/// All systems, in the order of `systems.toml`.
 pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
     let mut systems: Vec<System> = Vec::new();
     for (name, mut settings) in sections(include_str!("systems.toml")) {
         match name.split_once('.') {
             None => {
-                let like = take(&mut settings, "like");
-                let like = systems.iter().filter(|system| system.name == like);
-                let same = like.flat_map(|system| &system.settings).copied();
-                let same = same.filter(|one| settings.iter().all(|own| own.key != one.key));
-                systems.push(System::new(
-                    name,
-                    [settings.clone(), same.collect()].concat(),
+                let base_name = take(&mut settings, "like");
+                let base = systems.iter().filter(|system| system.name == base_name);
+                let inherited = base.flat_map(|system| &system.settings).copied();
+                let inherited = inherited.filter(|base| settings.iter().all(|setting| setting.key != base.key));
+                systems.push(System::new(name, [settings.clone(), inherited.collect()].concat()));
                 ));
             }
-            Some((_, level)) => {
-                let system = systems.last_mut().expect("a level follows its system");
-                let index = ["usual", "plain", "checks"]
-                    .iter()
-                    .position(|name| *name == level);
-                system.levels[index.expect("a level")] = settings;
+            Some((_, subsection)) => {
+            let system = systems.last_mut().expect("a subsection follows its system");
+            match subsection {
+            "usual" => system.typical_settings = settings,
+            "plain" => system.plain_settings = settings,
+            "checks" => system.health_check_settings = settings,
+            _ => panic!("unknown subsection [{name}] in systems.toml"),
+            }
             }
         }
     }
     systems
 });
 
-/// Reads the sections line by line: TOML parsers drop comments, and the sources are comments.
+/// Returns the name and settings of each section. The file is parsed line by line because the
+/// sources are comments, which a TOML parser would drop.
 fn sections(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<Setting>)> {
     text.split("\n[").skip(1).map(|section| {
         let (name, lines) = section.split_once("]\n").expect("a section has a name");
@@ -103,14 +126,14 @@ fn sections(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<Setti
     })
 }
 
-/// Takes the text of `key` out.
+/// Removes the setting `key` and returns its value without quotes, or `""` if there is none.
 fn take(settings: &mut Vec<Setting>, key: &str) -> &'static str {
     let index = settings.iter().position(|setting| setting.key == key);
     index.map_or("", |index| settings.remove(index).value.trim_matches('"'))
 }
 
-/// The settings of a version: of several with the same key the last one holds.
-fn of_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) -> Vec<Setting> {
+/// Returns the settings that apply to `version`. If several have the same key, the last one wins.
+fn for_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) -> Vec<Setting> {
     let numbers = |version: &str| -> Vec<u32> {
         version
             .split('.')
@@ -127,15 +150,16 @@ fn of_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) ->
     valid
 }
 
+/// Parses settings into the tree of a scenario file.
 fn tree(settings: &[Setting]) -> Node {
     let lines = settings
         .iter()
-        .map(|own| format!("{} = {}\n", own.key, own.value));
+        .map(|setting| format!("{} = {}\n", setting.key, setting.value));
     Node::built_in(&lines.collect::<String>())
 }
 
 impl Setting {
-    /// `key = value # source`, or `"key from VERSION" = ...`.
+    /// Parses `key = value # source` or `"key from VERSION" = value # source`.
     fn read(line: &'static str) -> Self {
         let (key, value) = line
             .split_once(" = ")
@@ -166,17 +190,19 @@ impl Preset {
         }
     }
 
+    /// Returns the preset with this name.
     pub fn named(name: &str) -> Option<&'static Self> {
         PRESETS.iter().find(|preset| preset.name == name)
     }
 
-    /// The policy of a version, with the keys that a scenario gives in place of its own. Errors in them are not reported.
-    fn policy(&self, version: &str, given: &[Entry]) -> PolicyConfig {
-        let mut own = of_version(self.settings.iter(), version);
-        own.retain(|own| given.iter().all(|entry| entry.key != own.key));
-        let mut node = tree(&own);
+    /// Builds the policy for a version of the system, with the scenario's `overrides` applied. The
+    /// caller is responsible for reporting errors in them.
+    fn policy(&self, version: &str, overrides: &[Entry]) -> PolicyConfig {
+    let mut defaults = for_version(self.settings.iter(), version);
+    defaults.retain(|setting| overrides.iter().all(|entry| entry.key != setting.key));
+    let mut node = tree(&defaults);
         if let Value::Table(entries) = &mut node.value {
-            entries.extend_from_slice(given);
+            entries.extend_from_slice(overrides);
         }
         let mut reader = SettingsReader::default();
         let mut policy = PolicyConfig::named(self.policy).expect("a preset has a policy");
@@ -195,11 +221,13 @@ impl System {
             version,
             usual,
             settings,
-            levels: Default::default(),
+            typical_settings: Vec::new(),
+            plain_settings: Vec::new(),
+            health_check_settings: Vec::new(),
         }
     }
 
-    /// The system with this name, or with a policy of this name.
+    /// Returns the system that has this name, or that has a preset with this name.
     pub fn of(policy: &str) -> Option<&'static Self> {
         if Preset::named(policy).is_some_and(|preset| preset.is_alone) {
             return None;
@@ -210,6 +238,7 @@ impl System {
         })
     }
 
+    /// Returns the default version with the typical configuration.
     pub fn variant(&self) -> Variant {
         Variant {
             version: self.version.to_owned(),
@@ -217,29 +246,32 @@ impl System {
         }
     }
 
-    /// What holds in a version and configuration: the policy, and settings of a scenario.
+    /// Returns the name of the default preset and the scenario settings for a version and
+    /// configuration.
     pub fn settings(&self, variant: &Variant) -> (&'static str, Vec<Setting>) {
-        let level = &self.levels[usize::from(variant.is_plain)];
-        let mut settings = of_version(self.settings.iter().chain(level), &variant.version);
+        let additional = if variant.is_plain { &self.plain_settings } else { &self.typical_settings };
+        let mut settings = for_version(self.settings.iter().chain(additional), &variant.version);
         (take(&mut settings, "policy"), settings)
     }
 
-    /// The same settings as the tree of a scenario file.
+    /// Returns the scenario settings for a version and configuration as the tree of a scenario
+    /// file.
     pub(crate) fn tree(&self, variant: &Variant) -> Node {
         tree(&self.settings(variant).1)
     }
 
-    /// What is different from other systems where there are health checks, its own or a scenario's.
+    /// Returns the settings that apply whenever health checks are enabled, whether by the system's
+    /// defaults or by the scenario.
     pub(crate) fn checks(&self) -> Node {
-        tree(&self.levels[2])
+        tree(&self.health_check_settings)
     }
 
-    /// `HAProxy 3.0, usual configuration`
+    /// Describes a version and configuration, for example `HAProxy 3.0, usual configuration (...)`.
     pub fn describe(&self, variant: &Variant) -> String {
         let configuration = match (self.usual, variant.is_plain) {
             ("", _) => "as shipped".to_owned(),
             (_, true) => "a list of servers and nothing else".to_owned(),
-            (usual, false) => format!("usual configuration ({usual})"),
+            (typical, false) => format!("usual configuration ({typical})"),
         };
         let version = if variant.version.is_empty() { "" } else { " " };
         format!(
@@ -250,7 +282,7 @@ impl System {
 }
 
 impl PolicyConfig {
-    /// The real system that it is the load balancer of; `None` for a policy alone.
+    /// Returns the real system that this policy belongs to, or `None` for a policy on its own.
     pub fn system(&self) -> Option<(&'static System, &Variant)> {
         match self {
             Self::Preset(PresetPolicy {
@@ -263,23 +295,24 @@ impl PolicyConfig {
     }
 }
 
-/// The preset or system of this name, with the keys that a scenario gives in place of its own.
+/// Returns the preset or system with this name, with the scenario's `overrides` applied.
 ///
-/// A preset with the name of its policy is that policy: their defaults are equal.
+/// A preset that has the same name as its policy resolves to the policy itself, because their
+/// defaults are equal.
 pub(super) fn called(
     name: &str,
     variant: Option<Variant>,
-    given: &[Entry],
+    overrides: &[Entry],
 ) -> Option<PolicyConfig> {
     let system = System::of(name);
     let variant = variant.or_else(|| system.map(System::variant));
-    let whole = || Some(system?.settings(variant.as_ref()?).0);
+    let default_preset = || Some(system?.settings(variant.as_ref()?).0);
     let preset = Preset::named(name).or_else(|| {
         let is_system = system.is_some_and(|system| system.name == name);
-        Preset::named(whole().filter(|_| is_system)?)
+        Preset::named(default_preset().filter(|_| is_system)?)
     })?;
     let version = variant.as_ref().map_or("", |variant| &variant.version);
-    let policy = preset.policy(version, given);
+    let policy = preset.policy(version, overrides);
     let name = system
         .filter(|system| system.name == name)
         .map_or(preset.name, |s| s.name);
@@ -304,7 +337,7 @@ mod tests {
     use crate::document::settings::Written;
     use crate::tests::fleet;
 
-    /// Goal: no preset depends on a default that may change.
+    /// A preset must not depend on one of lbsim's defaults, which may change.
     #[test]
     fn presets_state_every_parameter_and_its_source() {
         let mut names = BTreeSet::new();
@@ -317,14 +350,14 @@ mod tests {
             } = preset;
             assert!(names.insert(name) && !system.is_empty(), "{name}");
             let version = System::of(name).map_or("", |system| system.version);
-            let stated = of_version(settings.iter(), version);
+            let stated = for_version(settings.iter(), version);
             let stated = stated
                 .iter()
                 .map(|s| (s.key.to_owned(), Written::Value(s.value.into())));
             let changes = format!("policy = '{name}'\nworkload.keys = {{ uniform.count = 9 }}");
-            let called = &fleet(&changes).policies[0];
+            let policy = &fleet(&changes).policies[0];
             assert_eq!(
-                called.plain().written(),
+                policy.plain().written(),
                 stated.collect::<Vec<_>>(),
                 "{name}"
             );
@@ -332,7 +365,7 @@ mod tests {
                 settings.iter().all(|setting| setting.source.len() > 8),
                 "{name}"
             );
-            assert_eq!(called.name(), *name);
+            assert_eq!(policy.name(), *name);
         }
     }
 
@@ -361,14 +394,14 @@ mod tests {
         ] {
             let scenario = fleet(&format!("policy = {policy}"));
             let plain = scenario.policies[0].plain();
-            let found = format!("{} {}", plain.name(), plain.params());
-            assert!(found.starts_with(expected), "{policy}: {found}");
+            let actual = format!("{} {}", plain.name(), plain.params());
+            assert!(actual.starts_with(expected), "{policy}: {actual}");
         }
     }
 
-    /// One system beside itself with another setting, a policy beside itself with another parameter; and the file of that.
+    /// Compares a system with a renamed copy of itself, and writes the scenario back to TOML.
     #[test]
-    fn a_policy_may_have_a_name_of_its_own() {
+    fn a_scenario_can_rename_a_policy() {
         let text = "policy = { haproxy = {}, three = { of = 'two_choices', choices = 3 }, \
                     'inter 200ms' = { of = 'haproxy', health_checks.interval = '200ms' } }";
         let scenario = fleet(text);
@@ -395,9 +428,9 @@ mod tests {
         assert_eq!(read, Ok(scenario));
     }
 
-    /// Otherwise the name of a policy would mean a system.
+    /// Such a policy would be mistaken for a preset of that system.
     #[test]
-    fn names_of_systems_begin_no_policy() {
+    fn no_policy_name_starts_with_a_system_name() {
         assert!(POLICIES.iter().all(|(name, _)| System::of(name).is_none()));
         assert!(
             SYSTEMS
@@ -410,14 +443,14 @@ mod tests {
     fn the_tournament_has_the_policies_of_all_presets() {
         let tournament = include_str!("../../../data/sweeps/tournament.toml");
         let takes_part = |name: &&Preset| tournament.contains(&format!("\"{}\"", name.name));
-        // One sends all requests of a client to one server, the others are for servers that remember.
-        let others = ["pick_first", "cache_aware", "score"];
+        // `pick_first` uses one server per client, and the other two need servers with caches.
+        let exempt = ["pick_first", "cache_aware", "score"];
         for preset in PRESETS
             .iter()
-            .filter(|preset| !others.contains(&preset.policy))
+            .filter(|preset| !exempt.contains(&preset.policy))
         {
-            let mut same = PRESETS.iter().filter(|other| other.policy == preset.policy);
-            assert!(same.any(|other| takes_part(&other)), "{}", preset.name);
+            let mut siblings = PRESETS.iter().filter(|other| other.policy == preset.policy);
+            assert!(siblings.any(|other| takes_part(&other)), "{}", preset.name);
         }
     }
 }

@@ -1,118 +1,127 @@
-//! What a load balancer knows of the memory of servers: from its own requests, or from what servers tell. It never looks into
-//! a server.
+//! A load balancer's estimate of what each LLM server has cached and still has to process.
+//!
+//! The estimate comes from the load balancer's own requests or from the servers' cache events,
+//! never from the servers' true state. All sizes are in tokens. A `prompt` is a value that
+//! [`KeyParts`] decodes.
 
 use super::prelude::*;
 use crate::model::key_parts::KeyParts;
 use crate::model::memory::{Memory, MemoryLimits};
 
+/// Tracks the prompts that one load balancer has sent to each server.
 #[derive(Debug)]
 pub struct SentPrompts {
     parts: KeyParts,
-    hears: bool,
-    servers: Vec<Sent>,
+    uses_events: bool,
+    servers: Vec<ServerPrompts>,
 }
 
-/// How a load balancer knows what servers remember.
-pub const KNOWS: Words<bool> = Words(&[("own", false), ("events", true)]);
+/// The values of the `knows` key. `true` means that cache contents are learned from the servers'
+/// events instead of being inferred from sent requests.
+pub const CACHE_SOURCES: Words<bool> = Words(&[("own", false), ("events", true)]);
 
+/// The load balancer's model of one server.
 #[derive(Clone, Debug)]
-struct Sent {
+struct ServerPrompts {
     limits: MemoryLimits,
+    /// The presumed contents of the server's prefix cache.
     memory: Memory,
-    /// Prompts in flight.
+    /// Total size of the in-flight prompts.
     tokens: u64,
-    /// Of those, what each request has for itself.
-    own: u64,
-    /// What they have in common.
+    /// The part of `tokens` that cannot be shared between requests.
+    unshared_tokens: u64,
+    /// The shareable parts of the in-flight prompts, each stored once.
     shared: Memory,
-    /// Prompts without a first token, and how much of each the server has to read.
-    unread: Vec<(u64, u64)>,
+    /// The prompts that have produced no first token yet, each with its uncached size.
+    pending_prefills: Vec<(u64, u64)>,
 }
 
 impl SentPrompts {
-    /// `hears`: see [`KNOWS`].
-    pub fn new(fleet: &Fleet, hears: bool) -> Self {
+    /// Creates an empty tracker. With `uses_events`, cache contents are updated only by
+    /// [`Self::on_load_signal`].
+    pub fn new(context: &Fleet, uses_events: bool) -> Self {
         let sent = |&size: &u64| {
             let limits = MemoryLimits {
                 size,
                 keep_ns: None,
             };
             let [memory, shared] = Default::default();
-            Sent {
+            ServerPrompts {
                 limits,
                 memory,
                 tokens: 0,
-                own: 0,
+                unshared_tokens: 0,
                 shared,
-                unread: Vec::new(),
+                pending_prefills: Vec::new(),
             }
         };
-        let servers = fleet.memories.iter().map(sent).collect();
+        let servers = context.memories.iter().map(sent).collect();
         Self {
-            parts: fleet.parts.clone(),
-            hears,
+            parts: context.parts.clone(),
+            uses_events,
             servers,
         }
     }
 
-    /// What a server probably remembers of a prompt [tokens].
+    /// Returns how many tokens of `prompt` the server has probably cached.
     pub fn found(&self, server: u32, prompt: u64) -> u64 {
-        let Sent { limits, memory, .. } = &self.servers[server as usize];
+        let ServerPrompts { limits, memory, .. } = &self.servers[server as usize];
         memory.found(limits, &self.parts, prompt, 0)
     }
 
-    /// Share of a prompt that a server probably remembers.
+    /// Returns the fraction of `prompt` that the server has probably cached.
     pub fn share(&self, server: u32, prompt: u64) -> f64 {
         self.found(server, prompt) as f64 / self.size(prompt).max(1) as f64
     }
 
-    fn own(&self, prompt: u64) -> u64 {
+    fn unshared_tokens(&self, prompt: u64) -> u64 {
         self.parts.tokens_of(prompt)[0] as u64
     }
 
+    /// Returns the length of `prompt` in tokens.
     pub fn size(&self, prompt: u64) -> u64 {
-        self.parts.size(prompt) + self.own(prompt)
+        self.parts.size(prompt) + self.unshared_tokens(prompt)
     }
 
-    /// What a server would have to read, up to the end of this prompt [tokens].
+    /// Returns how many tokens the server would have to prefill before this prompt's first token,
+    /// including earlier prompts that are still pending.
     pub fn to_read(&self, server: u32, prompt: u64) -> u64 {
-        let unread = self.servers[server as usize]
-            .unread
-            .iter()
-            .map(|&(_, tokens)| tokens);
-        unread.sum::<u64>() + self.size(prompt) - self.found(server, prompt)
+    let pending = self.servers[server as usize].pending_prefills.iter().map(|&(_, tokens)| tokens);
+    pending.sum::<u64>() + self.size(prompt) - self.found(server, prompt)
     }
 
-    /// What the prompts in flight and this one would take of a server's memory [tokens]. What they have in common counts once.
+    /// Returns how much of the server's memory the in-flight prompts and this one would occupy.
+    /// Shared parts count once.
     pub fn in_use(&self, server: u32, prompt: u64) -> u64 {
-        let Sent { own, shared, .. } = &self.servers[server as usize];
-        own + shared.used + self.own(prompt) + shared.unheld(&self.parts, prompt)
+        let ServerPrompts { unshared_tokens, shared, .. } = &self.servers[server as usize];
+        unshared_tokens + shared.used + self.unshared_tokens(prompt) + shared.unheld(&self.parts, prompt)
     }
 
-    /// Of the prompts in flight to a server [tokens].
+    /// Returns the total size of the prompts in flight to `server`.
     pub fn in_flight(&self, server: u32) -> u64 {
         self.servers[server as usize].tokens
     }
 
+    /// Records that a request with this prompt was sent to `server` (`begins`) or has ended.
     pub fn note(&mut self, server: ServerId, prompt: u64, begins: bool) {
-        let (size, own) = (self.size(prompt), self.own(prompt));
-        let unread = if begins {
+        let (size, unshared_tokens) = (self.size(prompt), self.unshared_tokens(prompt));
+        let uncached = if begins {
             size - self.found(server.0, prompt)
         } else {
             0
         };
         let Self {
             parts,
-            hears,
+            uses_events,
             servers,
         } = self;
         let sent = &mut servers[server.0 as usize];
         if begins {
-            if !*hears {
+            if !*uses_events {
                 sent.memory
                     .keep(&sent.limits, parts, parts.asked(prompt), 0);
             }
-            sent.unread.push((prompt, unread));
+            sent.pending_prefills.push((prompt, uncached));
             sent.shared.keep(
                 &MemoryLimits {
                     size: u64::MAX,
@@ -123,32 +132,32 @@ impl SentPrompts {
                 0,
             );
             sent.tokens += size;
-            sent.own += own;
+            sent.unshared_tokens += unshared_tokens;
         } else {
-            sent.read(prompt);
+            sent.finish_prefill(prompt);
             sent.tokens -= size;
-            sent.own -= own;
+            sent.unshared_tokens -= unshared_tokens;
         }
         sent.shared.hold(parts, prompt, begins);
         sent.shared.shrink(sent.shared.held);
     }
 
-    /// A server tells of its memory.
-    pub fn hear(&mut self, note: &SignalMessage) {
-        let sent = &mut self.servers[note.server as usize];
-        match note.kind {
-            NoteKind::FirstToken => sent.read(note.memory),
-            NoteKind::Remembers => sent.memory.keep(&sent.limits, &self.parts, note.memory, 0),
-            NoteKind::Forgets => sent.memory.forget(note.memory),
+    /// Applies a server's first-token or cache event. Ignores other load signals.
+    pub fn hear(&mut self, signal: &SignalMessage) {
+        let sent = &mut self.servers[signal.server as usize];
+        match signal.kind {
+            NoteKind::FirstToken => sent.finish_prefill(signal.memory),
+            NoteKind::Remembers => sent.memory.keep(&sent.limits, &self.parts, signal.memory, 0),
+            NoteKind::Forgets => sent.memory.forget(signal.memory),
             _ => {}
         }
     }
 }
 
-impl Sent {
-    fn read(&mut self, prompt: u64) {
-        if let Some(place) = self.unread.iter().position(|&(unread, _)| unread == prompt) {
-            self.unread.swap_remove(place);
+impl ServerPrompts {
+    fn finish_prefill(&mut self, prompt: u64) {
+        if let Some(index) = self.pending_prefills.iter().position(|&(pending, _)| pending == prompt) {
+            self.pending_prefills.swap_remove(index);
         }
     }
 }
@@ -164,36 +173,36 @@ mod tests {
         servers = [{ count = 2, capacity = 8, memory.size = 5000, tokens = { prefill = '10000/s', step = '10ms' } }]
         workload = { arrivals.poisson.rate = '1/s', tokens = { prompt = 200, output = 50 }, keys = { uniform.count = 9, parts = [{ size = 1000 }] } }";
 
-    /// Two questions of 200 tokens about one document of 1000, by hand.
+    /// Two questions of 200 tokens share a document of 1,000 tokens.
     #[test]
-    fn what_prompts_have_in_common_is_read_and_held_once() {
+    fn a_shared_prefix_is_prefilled_and_stored_once() {
         let setup = Setup::new(&fleet(PROMPTS), 0, 0);
-        let [one, two] = [1, 2];
-        let tell = |kind, memory| SignalMessage {
+        let [first, second] = [1, 2];
+        let signal = |kind, memory| SignalMessage {
             kind,
             memory,
             ..SignalMessage::default()
         };
-        for hears in [false, true] {
-            let mut prompts = SentPrompts::new(&setup.fleet, hears);
+        for uses_events in [false, true] {
+            let mut prompts = SentPrompts::new(&setup.fleet, uses_events);
             let state = |prompts: &SentPrompts| {
-                [0, 1].map(|server| (prompts.to_read(server, two), prompts.in_use(server, two)))
+                [0, 1].map(|server| (prompts.to_read(server, second), prompts.in_use(server, second)))
             };
             assert_eq!(state(&prompts), [(1200, 1200); 2]);
-            prompts.note(ServerId(0), one, true);
-            // Until the server says that it has read the document, nobody knows.
-            let both = if hears { 2400 } else { 1400 };
+            prompts.note(ServerId(0), first, true);
+            // With events, the document counts as uncached until the server announces it.
+            let both = if uses_events { 2400 } else { 1400 };
             assert_eq!(state(&prompts), [(both, 1400), (1200, 1200)]);
-            prompts.hear(&tell(NoteKind::FirstToken, one));
-            prompts.hear(&tell(NoteKind::Remembers, one));
+            prompts.hear(&signal(NoteKind::FirstToken, first));
+            prompts.hear(&signal(NoteKind::Remembers, first));
             assert_eq!(state(&prompts), [(200, 1400), (1200, 1200)]);
-            prompts.note(ServerId(0), one, false);
+            prompts.note(ServerId(0), first, false);
             assert_eq!(state(&prompts), [(200, 1200), (1200, 1200)]);
-            // The server starts anew.
+            // The server restarts with an empty cache.
             let mut memory = Memory::new(true);
             memory.reset();
             for name in memory.forgotten.into_iter().flatten() {
-                prompts.hear(&tell(NoteKind::Forgets, name));
+                prompts.hear(&signal(NoteKind::Forgets, name));
             }
             assert_eq!(state(&prompts), [(1200, 1200); 2]);
         }

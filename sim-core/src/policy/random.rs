@@ -1,9 +1,13 @@
-//! A uniformly random eligible server: the baseline for all others. O(1).
+//! Selects a uniformly random eligible server. This is the baseline for other policies.
+//!
+//! Cost: O(1) while most servers are eligible.
 
 use super::prelude::*;
 
 settings! {
+    /// Settings of the `random` policy.
     pub struct RandomConfig {
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -14,7 +18,7 @@ impl Parameters for RandomConfig {
     }
 }
 
-/// It has no state.
+/// The policy has no state, so its settings serve as the instance.
 impl Policy for RandomConfig {
     #[inline]
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {

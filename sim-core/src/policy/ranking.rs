@@ -1,7 +1,8 @@
-//! Selects the server with the least key without a scan: the order is kept from one selection to the next, and only
-//! servers with news are looked at again. O(log servers) for each of them.
+//! Finds the server with the lowest key without scanning all servers.
 //!
-//! All are looked at, O(servers), when heartbeats may have become too old, and after changes that nobody announced.
+//! The order is kept between selections, and only the servers that have changed are re-evaluated,
+//! in O(log servers) each. All servers are re-evaluated if a heartbeat may have timed out, or if
+//! the view changed without the policy being notified.
 
 use super::prelude::*;
 use super::view::Outlook;
@@ -9,19 +10,22 @@ use crate::base::queues::Queues;
 use crate::base::ties::Ties;
 use crate::base::tournament::Tournament;
 
-/// Share of selections after which builds with assertions look at all servers: one in this many.
-const CHECKED: Nanos = 64;
+/// Debug builds verify about one update in this many against a full scan.
+const VERIFY_ONE_IN: Nanos = 64;
 
-/// The servers that may have changed since the last selection. [`Policy::watch`] keeps it informed.
+/// Collects the servers that may have changed since the last selection. Return it from
+/// [`Policy::change_tracker`] to have events recorded automatically.
 #[derive(Debug, Default)]
 pub struct Watch {
     changed: Vec<u32>,
-    /// How long the others stay as they are. `None`: all have to be looked at.
+    /// How long the other servers stay unchanged. `None` forces a full scan.
     outlook: Option<Outlook>,
+    /// Total number of servers. With more changes than this, a full scan is cheaper.
     servers: usize,
 }
 
 impl Watch {
+    /// Marks a server as changed for a reason that the view does not count, such as a sent request.
     #[inline]
     pub fn note(&mut self, server: ServerId) {
         if self.outlook.is_some() {
@@ -32,7 +36,7 @@ impl Watch {
         }
     }
 
-    /// The known state of a server has changed.
+    /// Marks a server as changed after a change that the view counts, such as a merged heartbeat.
     #[inline]
     pub fn note_report(&mut self, server: ServerId, state: &ServerState) {
         if let Some(outlook) = &mut self.outlook {
@@ -41,6 +45,7 @@ impl Watch {
         }
     }
 
+    /// Marks a server as changed after one of its requests ended.
     #[inline]
     pub fn note_response(
         &mut self,
@@ -49,25 +54,26 @@ impl Watch {
         response: &AttemptResult,
     ) {
         if response.status == Some(Status::Full) {
-            // The load balancer marks the server as full.
+            // The load balancer is about to mark the server as full, which the view counts.
             self.note_report(server, state);
         } else {
             self.note(server);
         }
     }
 
-    /// Calls `look` for every server that may have changed, in order of ids. It returns whether the server has.
-    pub fn update(&mut self, candidates: &Candidates<'_>, mut look: impl FnMut(u32) -> bool) {
+    /// Calls `refresh` for each server that may have changed, in ID order. `refresh` must return
+    /// whether the server did change; debug builds use that to detect missed changes.
+    pub fn update(&mut self, candidates: &Candidates<'_>, mut refresh: impl FnMut(u32) -> bool) {
         if self
             .outlook
             .is_some_and(|outlook| candidates.is_within(&outlook))
         {
-            // News come in no fixed order, and some servers have several.
+            // Sort, because events arrive in no fixed order and may repeat a server.
             self.changed.extend(candidates.excluded());
             match &mut self.changed[..] {
-                // The usual case: one request was sent, and one has ended.
-                [one, other] if one != other => {
-                    (*one, *other) = ((*one).min(*other), (*one).max(*other));
+                // The common case: one request was sent and one has ended.
+                [first, second] if first != second => {
+                    (*first, *second) = ((*first).min(*second), (*first).max(*second));
                 }
                 [] | [_] => {}
                 _ => {
@@ -82,22 +88,24 @@ impl Watch {
             self.outlook = Some(candidates.outlook());
         }
         for &server in &self.changed {
-            look(server);
+            refresh(server);
         }
         self.changed.clear();
-        if cfg!(debug_assertions) && candidates.at_ns().is_multiple_of(CHECKED) {
+        if cfg!(debug_assertions) && candidates.at_ns().is_multiple_of(VERIFY_ONE_IN) {
             assert!(
-                (0..candidates.len()).all(|server| !look(server)),
+                (0..candidates.len()).all(|server| !refresh(server)),
                 "a change was missed"
             );
         }
-        // It is excluded from this selection only.
+        // The exclusion ends with this selection, so refresh that server next time too.
         self.changed.extend(candidates.excluded());
     }
 }
 
+/// The eligible servers, ordered by a key.
 #[derive(Debug)]
 pub struct Ranking {
+    /// The servers whose keys must be recomputed before the next selection.
     pub watch: Watch,
     order: Order,
 }
@@ -109,20 +117,22 @@ enum Order {
     Random(Ties),
 }
 
-/// Which one of several servers with the least key is selected.
+/// How a [`Ranking`] chooses among servers with the same key.
 #[derive(Clone, Copy, Debug)]
 pub enum Winner {
-    /// That with the lowest number of a change, then the lowest id. For keys that are mostly different.
+    /// The lowest sequence number wins, then the lowest ID. Efficient if most keys differ.
     First,
-    /// The same for few different keys.
+    /// The lowest sequence number wins. Efficient if there are few distinct keys.
     Oldest,
+    /// Each tied server is equally likely.
     Random,
 }
 
 impl Ranking {
-    pub fn new(fleet: &Fleet, winner: Winner) -> Self {
-        let servers = fleet.servers as usize;
-        let order = match winner {
+    /// Creates an empty ranking. The first selection fills it.
+    pub fn new(context: &Fleet, tie_break: Winner) -> Self {
+        let servers = context.servers as usize;
+        let order = match tie_break {
             Winner::First => Order::First(Tournament::new(servers)),
             Winner::Oldest => Order::Oldest(Queues::new(servers)),
             Winner::Random => Order::Random(Ties::new(servers)),
@@ -133,7 +143,8 @@ impl Ranking {
         }
     }
 
-    /// The eligible server with the least key. `rank` gives the key of a server, and the number of its last change.
+    /// Returns the eligible server with the lowest key. `rank` returns a server's key and a
+    /// sequence number for breaking ties, such as the number of its last change.
     pub fn choose(
         &mut self,
         candidates: &Candidates<'_>,
@@ -148,7 +159,7 @@ impl Ranking {
             let entry = is_eligible.then(|| rank(server, state));
             match order {
                 Order::First(tournament) => {
-                    tournament.set(server, entry.map(|(key, change)| (key, change as f64)))
+                    tournament.set(server, entry.map(|(key, sequence)| (key, sequence as f64)))
                 }
                 Order::Oldest(queues) => queues.set(server, entry),
                 Order::Random(ties) => ties.set(server, entry.map(|(key, _)| key)),

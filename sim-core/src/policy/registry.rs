@@ -1,4 +1,5 @@
-//! The list of policies, and what a policy says about itself.
+//! The list of built-in policies, and the [`Parameters`] trait through which a policy describes
+//! itself to the simulator.
 
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};
@@ -11,80 +12,98 @@ pub use super::custom::CustomPolicy;
 pub use super::lowest_latency::LatencyTies;
 pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, Setting, System, Variant};
 
-/// What a policy needs besides heartbeats and its own in-flight counts. The rest is not simulated and costs nothing.
+/// The inputs that a policy needs besides the view and its in-flight counts.
+///
+/// Inputs that are not requested are not simulated and cost no time. The default requests none.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
-    /// It cannot do without what heartbeats tell.
+    /// The policy cannot work without heartbeats. A scenario that turns them off is rejected.
     pub heartbeats: bool,
-    /// Load signals that servers send by themselves.
+    /// When servers should send load signals without being asked.
     pub notes: Option<Notice>,
-    /// Where there are no heartbeats, load balancers ask for the same signals so often [ns].
+    /// Interval at which load balancers poll for the `push_signals` if heartbeats are off.
     pub poll_ns: Option<Nanos>,
-    /// Load signals with responses.
+    /// Servers attach a load signal to each response.
     pub feedback: bool,
-    /// Probes: see [`super::Policy::probes`].
+    /// The load balancer calls [`Policy::select_probe_targets`] and sends the probes.
     pub probes: bool,
-    /// Counters of completed requests in load signals that come with responses or heartbeats.
+    /// Load signals that accompany responses or heartbeats include the server's totals of completed
+    /// requests, failed requests and busy time.
     pub counters: bool,
+    /// The policy routes by [`Candidates::key`]. A scenario whose requests have no keys is
+    /// rejected.
     pub keys: bool,
-    /// What requests ask for: see [`super::Policy::on_prompt`].
+    /// The load balancer calls [`Policy::set_prompt`] and [`Policy::on_prompt`].
     pub prompts: bool,
-    /// What servers tell about their memory.
+    /// Which load balancers receive load signals about first tokens and the contents of server
+    /// caches.
     pub memory: Option<Listeners>,
-    /// The time when the request was sent, in every response.
+    /// Each response carries the time at which its request was sent, which
+    /// [`AttemptResult::took_ns`] needs.
     pub timed_answers: bool,
 }
 
 impl Needs {
-    /// Servers send more than heartbeats and responses.
+    /// Returns whether servers must send load signals of any kind.
     pub const fn messages(self) -> bool {
         self.notes.is_some() || self.feedback || self.probes || self.memory.is_some()
     }
 }
 
-/// How the time of a selection grows with the number of servers.
+/// How the CPU time of a selection grows with the number of servers. The simulator uses this to
+/// plan its work; it does not affect results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Growth {
-    /// Not at all, or logarithmically.
+    /// Constant or logarithmic time.
     Small,
+    /// Each selection examines every server.
     Linear,
 }
 
-/// The parameters of a policy. `Default` is what a scenario gets that sets none.
+/// The settings of a policy, and the factory for its instances.
+///
+/// Declare the type with `settings!`, which reads it from `[policy.NAME]` in a scenario. Only
+/// [`build`](Self::build) is required.
 pub trait Parameters: Settings + Debug + Send + Sync {
-    /// Checks what concerns more than one value.
+    /// Validates constraints that involve several keys. `settings!` validates single values.
     fn check(&self, _checker: &mut Checker) {}
 
+    /// Returns the optional inputs that the policy needs with these settings.
     fn needs(&self) -> Needs {
         Needs::default()
     }
 
+    /// Returns how the time of a selection grows with the number of servers.
     fn growth(&self) -> Growth {
         Growth::Small
     }
 
-    /// Whether it finds out by itself which servers have failed. Then, if it finds none of one priority level fit, those of
-    /// the next are used.
+    /// Returns whether the policy detects failed servers itself, as NGINX does. If such a policy
+    /// selects no server in one priority level, the load balancer tries the next level.
     fn judges_servers(&self) -> bool {
         false
     }
 
-    /// Whether views correct reported loads by the load balancer's own requests since.
+    /// Returns whether [`Candidates::load`] should account for the requests that this load balancer
+    /// has sent and completed since the last heartbeat. If not, it is the load as reported.
     fn corrects_own_sends(&self) -> bool {
         true
     }
 
-    /// Whether it scales the weights of servers in slow start ([`super::Candidates::weight_share`]). For other
-    /// policies only a part of the selections of such a server stand.
+    /// Returns whether the policy implements slow start itself, by scaling weights with
+    /// [`Candidates::slow_start_factor`]. If not, the load balancer discards a fraction of the
+    /// selections of a server in slow start.
     fn scales_weights(&self) -> bool {
         false
     }
 
-    /// The policy of one load balancer. It may draw its first state from `stream`.
-    fn build(&self, fleet: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex;
+    /// Creates the policy instance for load balancer `node`, at the start of a run and after each
+    /// restart of that load balancer. Random initial state must come from `stream`.
+    fn build(&self, context: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex;
 }
 
+/// Generates [`PolicyConfig`] and [`POLICIES`] from the list of built-in policies.
 macro_rules! registry {
     ($($module:ident::$parameters:ident as $kind:ident, $([$origin:literal])? $about:literal;)*) => {
         $(pub use super::$module::$parameters;)*
@@ -92,16 +111,20 @@ macro_rules! registry {
         /// A policy and its parameters.
         #[derive(Clone, Debug, PartialEq)]
         pub enum PolicyConfig {
-            $($kind($parameters),)*
-            /// With the defaults of a real system, and a name of its own.
+            $(#[doc = $about] $kind($parameters),)*
+            /// A policy with the defaults of a real system, or under a name that the scenario gave
+            /// it.
             Preset(PresetPolicy),
-            /// From outside this crate.
+            /// A policy that is defined outside this crate.
             Custom(CustomPolicy),
         }
 
+        /// The name and one-line description of each built-in policy.
         pub const POLICIES: &[(&str, &str)] = &[$((stringify!($module), concat!($($origin, ": ",)? $about))),*];
 
         impl PolicyConfig {
+            /// Returns the built-in policy with this name and default settings. To look up presets
+            /// and systems as well, use [`Self::resolve`].
             pub fn named(name: &str) -> Option<Self> {
                 match name {
                     $(stringify!($module) => Some(Self::$kind($parameters::default())),)*
@@ -109,6 +132,7 @@ macro_rules! registry {
                 }
             }
 
+            /// Returns the name that identifies the policy in scenario files and results.
             pub const fn name(&self) -> &'static str {
                 match self {
                     $(Self::$kind(_) => stringify!($module),)*
@@ -117,8 +141,7 @@ macro_rules! registry {
                 }
             }
 
-            /// Describes how the policy selects a server, without the proxy that it comes from.
-            /// In the list of policies, that origin is the optional text in brackets.
+            /// Describes how the policy selects a server, without naming the proxy it comes from.
             pub fn mechanism(&self) -> &'static str {
                 match self {
                     $(Self::$kind(_) => $about,)*
@@ -152,44 +175,48 @@ macro_rules! registry {
     };
 }
 
-// Module, parameters, variant of `PolicyConfig`, and description. The name in scenario files is that of the module.
+// Each line has the module, the settings type, the variant of `PolicyConfig` and the description
+// for `lbsim list policies`. The module's name is the policy's name in scenario files.
+//
+// The optional text in brackets is the policy's origin. `PolicyConfig::mechanism` omits it, so the
+// description must make sense alone.
 #[rustfmt::skip]
 registry! {
-    lowest_latency::LowestLatencyConfig as LowestLatency, "The seed rule: available, then below capacity, then lowest mean latency.";
+    lowest_latency::LowestLatencyConfig as LowestLatency, "The available server below its capacity with the lowest reported mean latency.";
     random::RandomConfig as Random, "A uniformly random eligible server.";
-    round_robin::RoundRobinConfig as RoundRobin, "Eligible servers in turn.";
+    round_robin::RoundRobinConfig as RoundRobin, "Each eligible server in turn.";
     two_choices::TwoChoicesConfig as TwoChoices, "The least loaded of a few servers drawn at random.";
     weighted_random::WeightedRandomConfig as WeightedRandom, "An eligible server drawn in proportion to its weight.";
-    smooth_weighted_round_robin::SmoothWeightedRoundRobinConfig as SmoothWeightedRoundRobin, ["NGINX's default"] "weighted turns, evenly spread; weights fall with failures.";
-    edf_weighted_round_robin::EdfWeightedRoundRobinConfig as EdfWeightedRoundRobin, ["Envoy's round robin"] "weighted turns by earliest deadlines.";
-    static_stride::StaticStrideConfig as StaticStride, ["gRPC's weighted round robin"] "turns at fixed strides.";
-    least_request::LeastRequestConfig as LeastRequest, ["Envoy's and gRPC's"] "fewest own requests of a few drawn, or by weight a request.";
-    ring_random::RingRandomConfig as RingRandom, ["HAProxy's default from 3.3"] "the lighter of two drawn from a hash ring, or nobody if it is full.";
-    weighted_two_choices::WeightedTwoChoicesConfig as WeightedTwoChoices, ["NGINX's random two"] "the lighter of two different servers drawn by weight.";
-    least_connections_in_turns::LeastConnectionsInTurnsConfig as LeastConnectionsInTurns, ["NGINX's least connections"] "the fewest own requests by weight of all.";
-    least_time::LeastTimeConfig as LeastTime, ["NGINX's least time"] "own response times by load, in coarse steps.";
-    peak_ewma::PeakEwmaConfig as PeakEwma, ["Finagle's and Linkerd's"] "the lower latency times load of two, quick to see peaks.";
-    prequal::PrequalConfig as Prequal, "Prequal: responses to probes, the fastest of those not hot, else the least loaded.";
-    c3::C3Config as C3, "C3: of a few the lowest score of response time, service time and estimated queue.";
-    join_idle_queue::JoinIdleQueueConfig as JoinIdleQueue, "Join-Idle-Queue: idle servers tell one node each, which sends them its next requests.";
-    ring_hash::RingHashConfig as RingHash, "By key: consistent hashing on a ring, with an optional bound on load.";
-    maglev::MaglevConfig as Maglev, "By key: Maglev's table, with an optional bound on load.";
-    least_connections::LeastConnectionsConfig as LeastConnections, ["HAProxy's least connections"] "the fewest own requests by weight of all, the next one included.";
-    fast_weighted_round_robin::FastWeightedRoundRobinConfig as FastWeightedRoundRobin, ["HAProxy's round robin"] "weighted turns at fixed distances.";
-    cache_aware::CacheAwareConfig as CacheAware, ["smg's and sglang's"] "the server that had the beginning of the prompt first, unless the load is too uneven.";
-    score::ScoreConfig as Score, "The best sum of weighted values: what the server remembers, its queue, own requests and others.";
-    pick_first::PickFirstConfig as PickFirst, ["gRPC's default"] "one server for all requests, another one when it fails.";
-    expression::ExpressionConfig as Expression, "Your own: the lowest value of an expression over what is known of a server.";
-    adaptive::AdaptiveConfig as Adaptive, "Available, then below capacity, then fast, from aged heartbeats and own responses. Does not herd.";
+    smooth_weighted_round_robin::SmoothWeightedRoundRobinConfig as SmoothWeightedRoundRobin, ["NGINX's default"] "evenly interleaved weighted round robin; failures lower a weight.";
+    edf_weighted_round_robin::EdfWeightedRoundRobinConfig as EdfWeightedRoundRobin, ["Envoy's round robin"] "weighted round robin, scheduled by earliest deadline first.";
+    static_stride::StaticStrideConfig as StaticStride, ["gRPC's weighted round robin"] "weighted round robin with a static stride scheduler.";
+    least_request::LeastRequestConfig as LeastRequest, ["Envoy's and gRPC's least request"] "the fewest in-flight requests among a few random servers.";
+    ring_random::RingRandomConfig as RingRandom, ["HAProxy's default since 3.3"] "the less loaded of two servers drawn from a hash ring.";
+    weighted_two_choices::WeightedTwoChoicesConfig as WeightedTwoChoices, ["NGINX's random two"] "the less loaded of two distinct servers drawn by weight.";
+    least_connections_in_turns::LeastConnectionsInTurnsConfig as LeastConnectionsInTurns, ["NGINX's least_conn"] "the fewest in-flight requests per weight; round robin breaks ties.";
+    least_time::LeastTimeConfig as LeastTime, ["NGINX's least_time"] "the lowest product of measured response time and in-flight requests.";
+    peak_ewma::PeakEwmaConfig as PeakEwma, ["Finagle's and Linkerd's Peak EWMA"] "the lower latency times load of two random servers.";
+    prequal::PrequalConfig as Prequal, "Prequal: probes servers and picks the fastest one that is not hot, or else the least loaded.";
+    c3::C3Config as C3, "C3: ranks a few random servers by response time, service time and estimated queue length.";
+    join_idle_queue::JoinIdleQueueConfig as JoinIdleQueue, "Join-Idle-Queue: each idle server notifies one load balancer, which sends it a request.";
+    ring_hash::RingHashConfig as RingHash, "Consistent hashing of the request key on a ring, optionally with bounded load.";
+    maglev::MaglevConfig as Maglev, "Consistent hashing of the request key with a Maglev table, optionally with bounded load.";
+    least_connections::LeastConnectionsConfig as LeastConnections, ["HAProxy's leastconn"] "the fewest in-flight requests per weight, counting the new request.";
+    fast_weighted_round_robin::FastWeightedRoundRobinConfig as FastWeightedRoundRobin, ["HAProxy's roundrobin"] "weighted round robin with evenly spaced turns.";
+    cache_aware::CacheAwareConfig as CacheAware, ["smg's and sglang's router"] "the server that first got the prompt's prefix, unless load is imbalanced.";
+    score::ScoreConfig as Score, "The best weighted sum of cache match, queue length, in-flight requests and other signals.";
+    pick_first::PickFirstConfig as PickFirst, ["gRPC's default"] "sends all requests to one server, and switches when that server fails.";
+    expression::ExpressionConfig as Expression, "The server with the lowest value of an expression that you write in the scenario.";
+    adaptive::AdaptiveConfig as Adaptive, "Prefers servers with spare capacity, then fast ones. Discounts stale heartbeats to avoid herding.";
 }
 
 impl PolicyConfig {
-    /// The policy, preset or system of this name, with all defaults.
+    /// Returns the built-in policy, preset or system with this name and default settings.
     pub fn called(name: &str) -> Option<Self> {
         Self::named(name).or_else(|| presets::called(name, None, &[]))
     }
 
-    /// What it does, in a sentence; of a preset its system.
+    /// Returns a one-line description of the policy, or the title of a preset or system.
     pub fn about(&self) -> &'static str {
         match self {
             Self::Custom(policy) => policy.about,
@@ -204,7 +231,8 @@ impl PolicyConfig {
         }
     }
 
-    /// The preset, system or policy that it is, whatever the scenario calls it.
+    /// Returns the name of the underlying preset, system or policy, ignoring any name that the
+    /// scenario gave it.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Preset(preset) => preset.of,
@@ -212,7 +240,7 @@ impl PolicyConfig {
         }
     }
 
-    /// The same policy under another name.
+    /// Returns this policy under another name.
     #[must_use]
     pub fn renamed(self, name: &'static str) -> Self {
         let of = self.name();
@@ -227,7 +255,7 @@ impl PolicyConfig {
         })
     }
 
-    /// The policy without the name that a preset or the scenario gave it.
+    /// Returns the underlying policy, without the preset or scenario name that wraps it.
     pub fn plain(&self) -> &Self {
         match self {
             Self::Preset(preset) => preset.policy.plain(),

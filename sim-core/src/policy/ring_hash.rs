@@ -1,36 +1,41 @@
-//! Ring hash: consistent hashing on a ring ([`crate::model::hashing::ring`]).
+//! Consistent hashing on a ring ([`crate::model::hashing::ring`]): selects the first eligible
+//! server at or after the hash of the request's key.
 //!
-//! Source: Karger and others 1997; ring sizes and weights as in Envoy's `ring_hash` and gRPC (A42; its maximum is 4096).
-//! The first eligible server at or after the hash of the request's key.
+//! Cost: O(log ring size) while most servers are eligible. Source: Karger et al. 1997. Ring sizes
+//! and weights follow Envoy's `ring_hash` and gRFC A42, whose maximum size is 4,096.
 
 use super::keyed::{Keyed, KeyedConfig};
 use super::prelude::*;
 use crate::model::hashing::Ring;
 
-/// Envoy's limit.
-const RING_MAX: u64 = 8_388_608;
+/// Envoy's limit on the ring size.
+const MAX_RING_SIZE: u64 = 8_388_608;
 
 settings! {
+    /// Settings of the `ring_hash` policy.
     pub struct RingHashConfig {
-        /// Points on the ring, at least. More: shares follow weights more closely, and more memory.
-        "minimum_ring_size" => minimum_ring_size: u32 = 1_024, count(1..=RING_MAX).of("points");
-        /// Points on the ring, at most. Fewer: less memory; servers may be left without points.
+        /// Minimum number of points on the ring. A larger ring follows the weights more closely but
+        /// uses more memory.
+        "minimum_ring_size" => minimum_ring_size: u32 = 1_024, count(1..=MAX_RING_SIZE).of("points");
+        /// Maximum number of points on the ring. If it is too low, some servers get no points.
         "maximum_ring_size" => maximum_ring_size: u32 = 8_388_608,
-            Within("minimum_ring_size to 8388608", count(1..=RING_MAX).of("points"));
-        /// Points of a server for each 1 of its weight (HAProxy, NGINX); off: the size of the ring decides.
+            Within("minimum_ring_size to 8388608", count(1..=MAX_RING_SIZE).of("points"));
+        /// Ring points per unit of server weight, as in HAProxy and NGINX. `off`: use
+        /// `minimum_ring_size` instead.
         "points_per_weight" => points_per_weight: Option<u32> = None,
             Or("off", count(1..=10_000).of("points"));
+        /// The load bound and the capacity gate.
         .. keyed: KeyedConfig = KeyedConfig::default();
     }
 }
 
 impl Parameters for RingHashConfig {
     fn check(&self, checker: &mut Checker) {
-        let (least, most) = (self.minimum_ring_size, self.maximum_ring_size);
+        let (min_size, max_size) = (self.minimum_ring_size, self.maximum_ring_size);
         let message = ErrorMessage::new("is out of range")
-            .allowed(format!("minimum_ring_size ({least}) to {RING_MAX}"));
+            .allowed(format!("minimum_ring_size ({min_size}) to {MAX_RING_SIZE}"));
         checker.check(
-            least <= most,
+            min_size <= max_size,
             "maximum_ring_size",
             &["minimum_ring_size"],
             message,
@@ -44,19 +49,19 @@ impl Parameters for RingHashConfig {
         }
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let least = self.size(fleet.weights.iter().sum());
-        let make = || Ring::new(&fleet.weights, least, self.maximum_ring_size, &fleet.hasher);
-        boxed(Keyed::new(fleet, fleet.table.get(make), &self.keyed))
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let min_size = self.size(context.weights.iter().sum());
+        let make = || Ring::new(&context.weights, min_size, self.maximum_ring_size, &context.hasher);
+        boxed(Keyed::new(context, context.table.get(make), &self.keyed))
     }
 }
 
 impl RingHashConfig {
-    /// Points on the ring of servers with this sum of weights, at least.
-    pub fn size(&self, weights: f64) -> u32 {
+    /// Returns the minimum number of ring points for servers whose weights sum to `total_weight`.
+    pub fn size(&self, total_weight: f64) -> u32 {
         let points = self
             .points_per_weight
-            .map(|points| (f64::from(points) * weights) as u32);
+            .map(|points| (f64::from(points) * total_weight) as u32);
         points.unwrap_or(self.minimum_ring_size)
     }
 }

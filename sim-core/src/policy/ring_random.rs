@@ -1,26 +1,36 @@
-//! HAProxy's default from 3.3, `balance random(2)`: the less loaded of two servers drawn from a hash ring.
+//! HAProxy's `balance random(2)`, its default since 3.3: selects the less loaded of two servers
+//! drawn from a hash ring.
 //!
-//! Source: HAProxy `src/backend.c`, `get_server_rnd`, and `src/lb_chash.c`. Each server has 16 points a unit of weight on
-//! a ring. A draw is a random place, and the server of the closest point: so of ten servers of weight 1, single ones are
-//! drawn 0.71 to 1.34 times as often as on average; heavier weights even that out. `draws` available servers are drawn,
-//! with replacement. A later one loses against the best so far if it has more own in-flight requests per weight, or as
-//! many and, by `ties = "rate"`, a higher request rate per weight over the last second. O(draws log points).
+//! Each server has 16 points on the ring per unit of weight. A draw picks a random position and
+//! takes the available server with the closest point. This is not uniform: among ten servers of
+//! weight 1, a server is drawn between 0.71 and 1.34 times as often as the average. Higher weights
+//! even that out.
 //!
-//! With `capacity_gate` (HAProxy's `maxconn`) **no** server is selected if the best one is full: HAProxy's request then
-//! waits in the queue of the backend, here `on_no_server` decides.
+//! `draws` servers are drawn with replacement. A later draw replaces the best so far unless it has
+//! more local in-flight requests per weight. With `ties = "rate"`, it also loses a tie if its
+//! request rate per weight over the last second is higher.
+//!
+//! With `capacity_gate` (HAProxy's `maxconn`), **no** server is selected if the winner is full.
+//! HAProxy would queue the request at the backend; here `on_no_server` decides.
+//!
+//! Cost: O(draws * log points). Source: HAProxy `get_server_rnd` in `src/backend.c`, and
+//! `src/lb_chash.c`.
 
 use std::sync::Arc;
 
 use super::prelude::*;
 
 settings! {
+    /// Settings of the `ring_random` policy.
     #[derive(Eq)]
     pub struct RingRandomConfig {
-        /// How many are drawn, by weight and with replacement. More: closer to the least loaded of all.
+        /// Number of servers drawn for each request, by weight and with replacement.
         "draws" => draws: u32 = 2, count(1..=1_000).of("servers");
-        /// Who wins among servers with as many requests for their weight. rate: who got fewer in the last second,
-        /// HAProxy from 3.4. later: who was drawn later, HAProxy up to 3.3.
+        /// How to choose among servers with equal load per weight. `rate`: the one with the lower
+        /// request rate over the last second, as in HAProxy 3.4 and later. `later`: the one drawn
+        /// later, as in HAProxy up to 3.3.
         "ties" => compares_rates: bool = true, Words(&[("rate", true), ("later", false)]);
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -30,47 +40,48 @@ impl Parameters for RingRandomConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         boxed(RingRandom {
-            ring: fleet.table.get(|| Ring::new(&fleet.weights)),
-            weights: Arc::clone(&fleet.weights),
-            rates: vec![Rate::default(); fleet.servers as usize],
+            ring: context.table.get(|| Ring::new(&context.weights)),
+            weights: Arc::clone(&context.weights),
+            rates: vec![RateCounter::default(); context.servers as usize],
             config: self.clone(),
         })
     }
 }
 
-/// Points of a server for each unit of its weight.
-const POINTS: f64 = 16.0;
+/// Ring points per unit of weight, as in HAProxy.
+const POINTS_PER_WEIGHT: f64 = 16.0;
 /// Highest weight in HAProxy.
-const WEIGHT_MAX: f64 = 256.0;
-/// Most points of all servers: 200 MB.
-const POINTS_MAX: f64 = 16_777_216.0;
+const MAX_WEIGHT: f64 = 256.0;
+/// Limit on the total number of points, which caps the ring at 200 MB.
+const MAX_POINTS: f64 = 16_777_216.0;
 
-/// A point of the ring, and whose it is.
+/// A point on the ring and the server that owns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Point {
     at: u32,
     server: u32,
-    /// Among the points of the server.
+    /// The index of this point among the server's points.
     number: u32,
 }
 
-/// The same at all load balancers.
+/// The hash ring, which all load balancers share.
 #[derive(Debug)]
 struct Ring {
-    /// In order.
+    /// Sorted by position.
     points: Vec<Point>,
-    /// Points of a server of weight 1: [`POINTS`], or fewer if weights are above those of HAProxy.
+    /// Points per unit of weight: [`POINTS_PER_WEIGHT`], or fewer if weights exceed [`MAX_WEIGHT`]
+    /// or the ring would exceed [`MAX_POINTS`].
     density: f64,
 }
 
 impl Ring {
     fn new(weights: &[f64]) -> Self {
-        let heaviest = weights.iter().copied().fold(WEIGHT_MAX, f64::max);
-        let most = POINTS_MAX / weights.iter().sum::<f64>();
-        let density = most.min(POINTS * WEIGHT_MAX / heaviest);
-        let of_server = |(server, weight): (u32, &f64)| {
+        let heaviest = weights.iter().copied().fold(MAX_WEIGHT, f64::max);
+        let max_density = MAX_POINTS / weights.iter().sum::<f64>();
+        let density = max_density.min(POINTS_PER_WEIGHT * MAX_WEIGHT / heaviest);
+        let server_points = |(server, weight): (u32, &f64)| {
             let point = move |number| {
                 // HAProxy counts servers from 1.
                 let at = hash((server + 1).wrapping_mul(4_096).wrapping_add(number));
@@ -78,22 +89,22 @@ impl Ring {
             };
             (0..(weight * density).ceil() as u32).map(point)
         };
-        let mut points: Vec<Point> = (0..).zip(weights).flat_map(of_server).collect();
+        let mut points: Vec<Point> = (0..).zip(weights).flat_map(server_points).collect();
         points.sort_unstable();
         Self { points, density }
     }
 
-    /// The closest point with this property.
-    fn closest(&self, at: u32, is_in: impl Fn(&Point) -> bool) -> Option<&Point> {
+    /// Returns the point closest to position `at`, in either direction, that satisfies `accepts`.
+    fn closest(&self, at: u32, accepts: impl Fn(&Point) -> bool) -> Option<&Point> {
         let (before, after) = self
             .points
             .split_at(self.points.partition_point(|p| p.at < at));
-        let next = after.iter().chain(before).find(|point| is_in(point))?;
+        let next = after.iter().chain(before).find(|point| accepts(point))?;
         let last = before
             .iter()
             .rev()
             .chain(after.iter().rev())
-            .find(|point| is_in(point))?;
+            .find(|point| accepts(point))?;
         let is_last = at.wrapping_sub(last.at) <= next.at.wrapping_sub(at);
         Some(if is_last { last } else { next })
     }
@@ -114,58 +125,62 @@ const fn hash(number: u32) -> u32 {
 struct RingRandom {
     ring: Arc<Ring>,
     weights: Arc<[f64]>,
-    rates: Vec<Rate>,
+    rates: Vec<RateCounter>,
     config: RingRandomConfig,
 }
 
-/// HAProxy's `freq_ctr`: requests in the present second and in the one before.
+/// HAProxy's `freq_ctr`: the number of requests in the current second and in the previous one.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rate {
+struct RateCounter {
     second: u64,
-    present: u32,
-    before: u32,
+    current: u32,
+    previous: u32,
 }
 
-impl Rate {
+impl RateCounter {
+    /// Returns the counter advanced to the second that contains `at_ns`.
     fn at(self, at_ns: Nanos) -> Self {
         let second = at_ns / SECOND;
         match second - self.second {
             0 => self,
             1 => Self {
                 second,
-                present: 0,
-                before: self.present,
+                current: 0,
+                previous: self.current,
             },
             _ => Self {
                 second,
-                present: 0,
-                before: 0,
+                current: 0,
+                previous: 0,
             },
         }
     }
 
-    /// Requests within the last second, if those of the second before were evenly spread.
+    /// Estimates the requests in the last second, assuming that those of the previous second were
+    /// evenly spread.
     fn per_second(self, at_ns: Nanos) -> f64 {
         let Self {
-            present, before, ..
+            current, previous, ..
         } = self.at(at_ns);
-        let left = 1.0 - (at_ns % SECOND) as f64 / SECOND as f64;
-        f64::from(present) + f64::from(before) * left
+        let overlap = 1.0 - (at_ns % SECOND) as f64 / SECOND as f64;
+        f64::from(current) + f64::from(previous) * overlap
     }
 }
 
 impl RingRandom {
+    /// Draws an eligible server from the ring. A server in slow start uses only some of its points.
     fn draw(&self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
         let Self { ring, weights, .. } = self;
-        let is_in = |point: &Point| {
+        let accepts = |point: &Point| {
             let share = candidates.weight_share(point.server);
             let points = || ring.density * weights[point.server as usize] * share;
             candidates.is_eligible(point.server, false)
                 && (share >= 1.0 || f64::from(point.number) < points())
         };
-        Some(ring.closest(stream.next_u32(), is_in)?.server)
+        Some(ring.closest(stream.next_u32(), accepts)?.server)
     }
 
+    /// Returns whether the server `later` loses against the best server so far.
     #[expect(
         clippy::float_cmp,
         reason = "equal fractions of small numbers are equal to the bit"
@@ -173,14 +188,14 @@ impl RingRandom {
     fn loses(&self, candidates: &Candidates<'_>, later: u32, best: u32) -> bool {
         let weight = |s: u32| self.weights[s as usize] * candidates.weight_share(s);
         // Fractions are compared by cross multiplication.
-        let (of_later, of_best) = (weight(best), weight(later));
+        let (later_factor, best_factor) = (weight(best), weight(later));
         let in_flight = |server| f64::from(candidates.state(server).own);
-        let (a, b) = (in_flight(later) * of_later, in_flight(best) * of_best);
+        let (a, b) = (in_flight(later) * later_factor, in_flight(best) * best_factor);
         if a != b || !self.config.compares_rates {
             return a > b;
         }
         let rate = |server: u32| self.rates[server as usize].per_second(candidates.at_ns());
-        rate(later) * of_later > rate(best) * of_best
+        rate(later) * later_factor > rate(best) * best_factor
     }
 }
 
@@ -199,7 +214,7 @@ impl Policy for RingRandom {
     fn on_send(&mut self, server: ServerId, _: &ServerState, at_ns: Nanos) {
         let rate = &mut self.rates[server.index()];
         *rate = rate.at(at_ns);
-        rate.present += 1;
+        rate.current += 1;
     }
 }
 
@@ -207,9 +222,9 @@ impl Policy for RingRandom {
 mod tests {
     use super::*;
 
-    /// Shares by an independent calculation from HAProxy's source.
+    /// The expected shares were computed independently from HAProxy's source.
     #[test]
-    fn servers_have_the_shares_of_the_ring_of_haproxy() {
+    fn shares_match_the_haproxy_ring() {
         for (weights, expected) in [
             (
                 &[1.0; 10][..],
@@ -222,17 +237,17 @@ mod tests {
             for at in (0..100_000).map(|step| step * 42_949) {
                 percents[ring.closest(at, |_| true).expect("a point").server as usize] += 1e-3;
             }
-            let is_near = |(found, expected): (&f64, &f64)| (found - expected).abs() < 0.1;
+            let is_near = |(actual, expected): (&f64, &f64)| (actual - expected).abs() < 0.1;
             assert!(percents.iter().zip(expected).all(is_near), "{percents:?}");
         }
     }
 
     #[test]
-    fn rate_slides_over_the_second_before() {
-        let mut rate = Rate::default();
+    fn rate_includes_part_of_the_previous_second() {
+        let mut rate = RateCounter::default();
         for event in 0..200 {
             rate = rate.at(event * 10_000_000);
-            rate.present += 1;
+            rate.current += 1;
         }
         // A quarter into second 2, three quarters of the 100 events of second 1 count.
         assert!((rate.per_second(2 * SECOND - 1) - 100.0).abs() < 1e-3);

@@ -1,19 +1,24 @@
-//! Eligible servers in turn. O(1) while most are eligible.
+//! Round robin: selects each eligible server in turn.
+//!
+//! Cost: O(1) while most servers are eligible.
 
 use super::prelude::*;
 
 settings! {
+    /// Settings of the `round_robin` policy.
     pub struct RoundRobinConfig {
-        /// Each node starts at a random server. false: nodes move in step.
+        /// Start each load balancer at a random server. If false, all load balancers begin with the
+        /// same server and move in lockstep.
         "random_start" => random_start: bool = true, Flag;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
 impl Parameters for RoundRobinConfig {
-    fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
         let next = if self.random_start {
-            below(stream, fleet.servers)
+            below(stream, context.servers)
         } else {
             0
         };
@@ -24,8 +29,10 @@ impl Parameters for RoundRobinConfig {
     }
 }
 
+/// The `round_robin` policy at one load balancer.
 #[derive(Debug)]
 pub struct RoundRobin {
+    /// Position in [`Candidates::servers`] of the next server to try.
     next: u32,
     capacity_gate: bool,
 }
@@ -35,14 +42,14 @@ impl Policy for RoundRobin {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
         let servers = candidates.choosable();
         for _ in 0..servers {
-            // A subset may have become smaller.
-            let place = if self.next < servers {
+            // The subset may have shrunk since the last selection.
+            let position = if self.next < servers {
                 self.next
             } else {
                 self.next % servers
             };
-            let server = candidates.server_at(place);
-            self.next = if place + 1 == servers { 0 } else { place + 1 };
+            let server = candidates.server_at(position);
+            self.next = if position + 1 == servers { 0 } else { position + 1 };
             if candidates.is_eligible(server, self.capacity_gate) {
                 return Some(ServerId(server));
             }

@@ -1,63 +1,81 @@
-//! A score of one's own: each server gets a sum of weighted values, and the best one the request. O(servers).
+//! Selects the server with the best weighted sum of several signals, as LLM routers do.
 //!
-//! Source: the scorers of llm-d's router and the Gateway API Inference Extension; their weights are presets.
+//! With `scale = "relative"`, each signal is normalized from 0 for the worst candidate to 1 for the
+//! best. With `"raw"`, amounts are subtracted unscaled. The `match` and `memory` signals are
+//! already fractions and are added as they are.
+//!
+//! Cost: O(servers). Source: the scorers of llm-d's router and the Gateway API Inference Extension,
+//! whose weights are available as presets.
 
 use super::prelude::*;
-use super::prompts::{KNOWS, SentPrompts};
+use super::prompts::{CACHE_SOURCES, SentPrompts};
 use crate::policy::view::draw_weighted;
 
 settings! {
-    /// Weights of values from 0 (worst server) to 1 (best), or of amounts with scale = "raw". Without any, servers are drawn at
+    /// The weight of each signal in the `score` policy. If all are 0, servers are selected at
     /// random.
     #[derive(Copy)]
     pub struct ScoreWeights {
-        /// Share of the request that the server probably remembers: this node has sent it there. Higher: fewer misses, hotter
-        /// servers.
+        /// Weight of the fraction of the prompt that the server has probably cached. A higher
+        /// weight gives fewer cache misses but less even load.
         "match" => matching: f64 = 0.0, at_least(0.0), "0";
-        /// Requests waiting at the server, as reported. Higher: away from queues, in a herd if reports are old.
+        /// Weight of the server's reported queue length. Stale reports can cause herding.
         "queue" => queue: f64 = 0.0, at_least(0.0), "0";
-        /// Requests in service, as reported. Higher: away from busy servers.
+        /// Weight of the server's reported number of requests in service.
         "running" => running: f64 = 0.0, at_least(0.0), "0";
-        /// Free share of the memory for tokens, as reported. Higher: away from servers whose memory is full.
+        /// Weight of the free fraction of the server's token memory (KV cache), as reported.
         "memory" => memory: f64 = 0.0, at_least(0.0), "0";
-        /// The node's own requests in flight. Higher: even load of each node.
+        /// Weight of the number of requests that this load balancer has in flight to the server.
         "requests" => requests: f64 = 0.0, at_least(0.0), "0";
-        /// The prompts of these requests. Higher: even load of each node, also if prompts differ.
+        /// Weight of the prompt tokens that this load balancer has in flight to the server. Unlike
+        /// `requests`, it accounts for prompts of different lengths.
         "tokens" => tokens: f64 = 0.0, at_least(0.0), "0";
-        /// What the server has to read before the first token: of the node's own requests that have none yet, and of this one.
-        /// Higher: sooner first tokens.
+        /// Weight of the tokens that the server must prefill before this request's first token: the
+        /// uncached parts of this prompt and of this load balancer's pending prompts.
         "prefill" => prefill: f64 = 0.0, at_least(0.0), "0";
-        /// Prompts of the node's own requests and of this one in the server's memory; what they have in common counts once.
-        /// Higher: even use of memory.
+        /// Weight of the server memory that this prompt and this load balancer's in-flight prompts
+        /// would occupy. Shared prefixes count once.
         "context" => context: f64 = 0.0, at_least(0.0), "0";
-        /// Mean latency, as reported. Higher: away from slow servers, in a herd.
+        /// Weight of the server's reported mean latency. Stale reports can cause herding.
         "latency" => latency: f64 = 0.0, at_least(0.0), "0";
     }
 
+    /// Settings of the `score` policy.
     #[derive(Copy)]
     pub struct ScoreConfig {
+        /// The weight of each signal.
         .. weights: ScoreWeights = ScoreWeights::default();
-        /// best: the highest sum, ties at random. weighted: by chance, in proportion to the sums. two: the better of two that are
-        /// drawn.
+        /// How a server is picked from the scores. `best`: the highest, with ties broken at random.
+        /// `weighted`: at random, in proportion to the scores. `two`: the better of two random
+        /// servers.
         "pick" => pick: Pick = Pick::Best, OneOf;
-        /// Without heartbeats: how often the load balancer asks all servers for what they report. Longer: herds.
+        /// Interval at which the load balancer polls all servers for their load if heartbeats are
+        /// off. A longer one causes more herding.
         "poll" => poll_ns: Nanos = 50 * MILLISECOND, POSITIVE_TIME;
-        /// relative: values from 0 to 1. raw: the lowest sum of weights times amounts wins.
+        /// How signals are scaled. `relative`: from 0 for the worst server to 1 for the best.
+        /// `raw`: unscaled, so the lowest weighted sum of amounts wins.
         "scale" => is_raw: bool = false, Words(&[("relative", false), ("raw", true)]);
-        /// Only servers that probably remember at least this share of the request, if there are any. Higher: more of it is
-        /// found, and load is less even.
+        /// Consider only servers that have probably cached at least this fraction of the prompt, if
+        /// there are any. See also `give_up_after`.
         "only_above" => only_above: f64 = 0.0, at_least(0.0).to(1.0), "0";
-        /// ... unless the own prompts in flight there take so much longer to read than elsewhere. Shorter: load is more even.
+        /// Ignore `only_above` if this load balancer's in-flight prompts would take this much
+        /// longer to prefill on the best matching server than on the least busy other server.
         "give_up_after" => give_up_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
-        /// own: what servers remember is known from what this node has sent. events: from what servers tell all nodes.
-        "knows" => hears: bool = false, KNOWS;
+        /// How cache contents are known. `own`: inferred from the requests that this load balancer
+        /// has sent. `events`: servers report them to all load balancers.
+        "knows" => uses_events: bool = false, CACHE_SOURCES;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 
+    /// How the `score` policy picks a server from the scores.
     #[derive(Copy, Eq)]
     pub enum Pick {
+        /// The highest score, with ties broken at random.
         "best" => Best;
+        /// A random server, in proportion to the scores.
         "weighted" => Weighted;
+        /// The better of two random servers.
         "two" => Two;
     }
 }
@@ -87,15 +105,15 @@ impl Parameters for ScoreConfig {
             context,
             ..
         } = self.weights;
-        let knows_prompts = matching + tokens + prefill + context + self.only_above > 0.0;
+        let needs_prompts = matching + tokens + prefill + context + self.only_above > 0.0;
         let notes = (queue + running + memory > 0.0).then_some(Notice::Heartbeats);
-        let listeners = if self.hears {
+        let listeners = if self.uses_events {
             Listeners::All
         } else {
             Listeners::Sender
         };
-        let memory = (self.hears || prefill > 0.0).then_some(listeners);
-        let (keys, poll_ns) = (knows_prompts, notes.map(|_| self.poll_ns));
+        let memory = (self.uses_events || prefill > 0.0).then_some(listeners);
+        let (keys, poll_ns) = (needs_prompts, notes.map(|_| self.poll_ns));
         Needs {
             keys,
             prompts: keys,
@@ -110,22 +128,22 @@ impl Parameters for ScoreConfig {
         Growth::Linear
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let reported = vec![Reported::default(); fleet.servers as usize];
-        let prompts = SentPrompts::new(fleet, self.hears);
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let reported = vec![ReportedLoad::default(); context.servers as usize];
+        let prompts = SentPrompts::new(context, self.uses_events);
         boxed(Score {
             config: *self,
             prompts,
             prompt: 0,
             reported,
-            prefill_ns: fleet.prefill_ns,
+            prefill_ns: context.prefill_ns,
             scores: Vec::new(),
         })
     }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Reported {
+struct ReportedLoad {
     waiting: f64,
     running: f64,
     memory_used: f64,
@@ -136,16 +154,17 @@ struct Score {
     config: ScoreConfig,
     prompts: SentPrompts,
     prompt: u64,
-    reported: Vec<Reported>,
-    /// Time to read a prompt token [ns].
+    reported: Vec<ReportedLoad>,
+    /// Prefill time per prompt token.
     prefill_ns: f64,
-    /// Of the servers to choose from, in the present selection.
+    /// The candidates of the current selection and their scores.
     scores: Vec<(u32, f64)>,
 }
 
 impl Score {
-    /// Keeps those that remember enough, unless they are too busy.
-    fn narrow(&mut self, prompt: u64) {
+    /// Keeps only the candidates that match at least `only_above` of the prompt, unless there are
+    /// none or they are too busy.
+    fn filter_by_cache_match(&mut self, prompt: u64) {
         let Self {
             config,
             prompts,
@@ -153,23 +172,23 @@ impl Score {
             scores,
             ..
         } = self;
-        let is_near = |server: u32| prompts.share(server, prompt) >= config.only_above;
-        let least = |near: bool| {
-            let servers = scores.iter().filter(|(server, _)| is_near(*server) == near);
+        let is_match = |server: u32| prompts.share(server, prompt) >= config.only_above;
+        let min_in_flight = |matches: bool| {
+            let servers = scores.iter().filter(|(server, _)| is_match(*server) == matches);
             servers.map(|(server, _)| prompts.in_flight(*server)).min()
         };
-        let Some(near) = least(true) else { return };
-        let ahead = least(false).map_or(0, |far| near.saturating_sub(far));
-        let is_patient = config
+        let Some(matching) = min_in_flight(true) else { return };
+        let extra_tokens = min_in_flight(false).map_or(0, |other| matching.saturating_sub(other));
+        let is_worth_waiting = config
             .give_up_ns
-            .is_none_or(|ns| ahead as f64 * *prefill_ns <= ns as f64);
-        if is_patient {
-            scores.retain(|(server, _)| is_near(*server));
+            .is_none_or(|ns| extra_tokens as f64 * *prefill_ns <= ns as f64);
+        if is_worth_waiting {
+            scores.retain(|(server, _)| is_match(*server));
         }
     }
 
-    /// Adds a weighted amount to each sum; less is better.
-    fn add(&mut self, weight: f64, amount: impl Fn(&Self, u32) -> f64) {
+    /// Adds a weighted signal to each candidate's score. A lower `amount` gives a higher score.
+    fn add_signal(&mut self, weight: f64, amount: impl Fn(&Self, u32) -> f64) {
         if weight == 0.0 {
             return;
         }
@@ -178,13 +197,13 @@ impl Score {
             .iter()
             .map(|(server, _)| amount(self, *server))
             .collect();
-        let least = amounts.iter().copied().fold(f64::INFINITY, f64::min);
-        let most = amounts.iter().copied().fold(f64::NEG_INFINITY, f64::max);
+        let min = amounts.iter().copied().fold(f64::INFINITY, f64::min);
+        let max = amounts.iter().copied().fold(f64::NEG_INFINITY, f64::max);
         for ((_, score), amount) in self.scores.iter_mut().zip(amounts) {
             *score += weight
                 * match self.config.is_raw {
                     true => -amount,
-                    false if most > least => (most - amount) / (most - least),
+                    false if max > min => (max - amount) / (max - min),
                     false => 1.0,
                 };
         }
@@ -208,14 +227,14 @@ impl Policy for Score {
                 .map(|server| (server, 0.0)),
         );
         if only_above > 0.0 {
-            self.narrow(prompt);
+            self.filter_by_cache_match(prompt);
         }
         while pick == Pick::Two && self.scores.len() > 2 {
             self.scores
                 .swap_remove(below(stream, self.scores.len() as u32) as usize);
         }
         for (server, score) in &mut self.scores {
-            // Shares count as they are.
+            // These two signals are already fractions, so they are not normalized.
             let free = 1.0 - self.reported[*server as usize].memory_used;
             let matching = if weights.matching > 0.0 {
                 self.prompts.share(*server, prompt)
@@ -224,25 +243,25 @@ impl Policy for Score {
             };
             *score = weights.matching * matching + weights.memory * free;
         }
-        self.add(weights.queue, |score, server| {
+        self.add_signal(weights.queue, |score, server| {
             score.reported[server as usize].waiting
         });
-        self.add(weights.running, |score, server| {
+        self.add_signal(weights.running, |score, server| {
             score.reported[server as usize].running
         });
-        self.add(weights.requests, |_, server| {
+        self.add_signal(weights.requests, |_, server| {
             candidates.state(server).own.into()
         });
-        self.add(weights.tokens, |score, server| {
+        self.add_signal(weights.tokens, |score, server| {
             score.prompts.in_flight(server) as f64
         });
-        self.add(weights.prefill, |score, server| {
+        self.add_signal(weights.prefill, |score, server| {
             score.prompts.to_read(server, prompt) as f64
         });
-        self.add(weights.context, |score, server| {
+        self.add_signal(weights.context, |score, server| {
             score.prompts.in_use(server, prompt) as f64
         });
-        self.add(weights.latency, |_, server| {
+        self.add_signal(weights.latency, |_, server| {
             candidates.state(server).latency_ns.into()
         });
         if pick == Pick::Weighted
@@ -261,13 +280,13 @@ impl Policy for Score {
         ))
     }
 
-    fn on_note(&mut self, note: &SignalMessage, _: Nanos) {
-        self.prompts.hear(note);
-        if note.kind == NoteKind::Report {
-            self.reported[note.server as usize] = Reported {
-                waiting: note.waiting.into(),
-                running: (note.load - note.waiting).into(),
-                memory_used: note.memory_used.into(),
+    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
+        self.prompts.hear(signal);
+        if signal.kind == NoteKind::Report {
+            self.reported[signal.server as usize] = ReportedLoad {
+                waiting: signal.waiting.into(),
+                running: (signal.load - signal.waiting).into(),
+                memory_used: signal.memory_used.into(),
             };
         }
     }
@@ -276,12 +295,12 @@ impl Policy for Score {
         self.prompt = prompt;
     }
 
-    /// As Dynamo's routers: nothing is read where answers are written, and nothing stays where prompts are read.
-    fn ask_for_decoder(&mut self, decodes: bool) {
+    /// Follows Dynamo's routers: decode servers do no prefill, and prefill servers keep no context.
+    fn ask_for_decoder(&mut self, is_decode: bool) {
         let ScoreWeights {
             prefill, context, ..
         } = &mut self.config.weights;
-        *(if decodes { prefill } else { context }) = 0.0;
+        *(if is_decode { prefill } else { context }) = 0.0;
     }
 
     fn on_prompt(&mut self, server: ServerId, prompt: u64, begins: bool) {

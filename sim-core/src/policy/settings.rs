@@ -1,8 +1,10 @@
-//! Reads `[policy]`: one or more policies to compare.
+//! Reads and writes the `[policy]` table of a scenario, which lists one or more policies to
+//! compare.
 //!
-//! `policy = "random"` and `policy = ["random", "envoy_random"]` work as well as tables, so an override or a
-//! sweep axis can name policies. A preset or a system stands wherever a policy may. A table with `of` has a name of its own:
-//! so one policy or system can be compared with itself under other settings.
+//! Besides tables, `policy = "random"` and `policy = ["random", "envoy_random"]` are accepted, so
+//! that an override or a sweep axis can name policies. A preset or system can be used wherever a
+//! policy can. A table with the key `of` can have any name, which allows one policy to be compared
+//! with itself under different settings.
 
 use super::presets::{self, PRESETS, SYSTEMS, System, Variant};
 use super::registry::{POLICIES, PolicyConfig, PresetPolicy};
@@ -10,11 +12,13 @@ use crate::base::text::lasting;
 use crate::document::prelude::*;
 use crate::document::reader::enter;
 
+/// The key in `[policy]` that lists presets by name.
 const PRESET: &str = "preset";
-/// In a table with a name of its own: the policy, preset or system that it is.
+/// The key that names the underlying policy, preset or system in a table with a custom name.
 pub const OF: &str = "of";
 
-/// The switch that most policies have, with its documentation.
+/// The value kind of the `capacity_gate` key, which most policies have. It is a boolean that
+/// supplies its own documentation, so that the text is the same for every policy.
 pub struct Gate;
 
 impl Kind<bool> for Gate {
@@ -27,13 +31,14 @@ impl Kind<bool> for Gate {
     }
 
     fn list(&self, key: Key, keys: &mut Vec<Key>) {
-        let meaning = "Skip servers whose estimated load has reached their capacity. \
-                       true: fewer refusals, and rejects when all look full.";
+        let meaning = "Skip servers whose estimated load has reached their capacity. Servers then \
+                       reject fewer requests, but no server is selected when all appear full.";
         Flag.list(Key { meaning, ..key }, keys);
     }
 }
 
-/// The policies in file order; without any, the default one. The file may also name those in `custom`.
+/// Reads the policies in file order, or returns `lowest_latency` if the scenario names none. The
+/// scenario may also name the policies in `custom`.
 pub(crate) fn policies(
     reader: &mut SettingsReader<'_>,
     top: &mut Section<'_>,
@@ -41,23 +46,25 @@ pub(crate) fn policies(
 ) -> Vec<PolicyConfig> {
     let policies = top.read(reader, "policy", |reader, item| match &item.node.value {
         Value::Text(_) => {
-            Some(named(reader, item, names(custom), custom)).filter(|policies| !policies.is_empty())
+            Some(read_names(reader, item, names(custom), custom)).filter(|policies| !policies.is_empty())
         }
-        Value::List(_) => Some(named(reader, item, names(custom), custom)),
-        _ => Some(tables(reader, item, custom)),
+        Value::List(_) => Some(read_names(reader, item, names(custom), custom)),
+        _ => Some(read_tables(reader, item, custom)),
     });
     policies.unwrap_or_else(|| PolicyConfig::named("lowest_latency").into_iter().collect())
 }
 
-fn presets() -> impl Iterator<Item = &'static str> {
+/// Returns the names of all presets and systems.
+fn preset_names() -> impl Iterator<Item = &'static str> {
     let systems = SYSTEMS.iter().map(|system| system.name);
     PRESETS.iter().map(|preset| preset.name).chain(systems)
 }
 
-/// Every policy, every preset without a policy of the same name, and every system.
+/// Returns every name that a scenario may use, once each: custom and built-in policies, presets and
+/// systems.
 fn names(custom: &[PolicyConfig]) -> impl Iterator<Item = &'static str> {
     let policies = || POLICIES.iter().map(|(name, _)| *name);
-    let presets = presets().filter(move |preset| policies().all(|policy| policy != *preset));
+    let presets = preset_names().filter(move |preset| policies().all(|policy| policy != *preset));
     custom
         .iter()
         .map(PolicyConfig::name)
@@ -65,13 +72,14 @@ fn names(custom: &[PolicyConfig]) -> impl Iterator<Item = &'static str> {
         .chain(presets)
 }
 
-fn called(name: &str, custom: &[PolicyConfig]) -> Option<PolicyConfig> {
+/// Looks up a name among the custom policies, then among built-in policies, presets and systems.
+fn resolve(name: &str, custom: &[PolicyConfig]) -> Option<PolicyConfig> {
     let custom = custom.iter().find(|policy| policy.name() == name);
     custom.cloned().or_else(|| PolicyConfig::called(name))
 }
 
-/// A name or a list of names: policies with their defaults.
-fn named(
+/// Reads a name or a list of names, and returns those policies with default settings.
+fn read_names(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
     names: impl Iterator<Item = &'static str>,
@@ -87,11 +95,12 @@ fn named(
         node,
     });
     items
-        .filter_map(|item| called(word(reader, &item, names.iter().copied())?, custom))
+        .filter_map(|item| resolve(word(reader, &item, names.iter().copied())?, custom))
         .collect()
 }
 
-fn tables(
+/// Reads `[policy]` in table form, with one sub-table of settings per policy.
+fn read_tables(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
     custom: &[PolicyConfig],
@@ -111,9 +120,9 @@ fn tables(
     for entry in entries {
         let inner = enter(reader, join(&item.path, &entry.key), entry);
         if entry.key == PRESET {
-            // A table of its own says what differs from the preset.
+            // A preset that also has a table is added when that table is read.
             let has_table = |policy: &PolicyConfig| entries.iter().any(|e| e.key == policy.name());
-            let presets = named(reader, &inner, presets(), custom);
+            let presets = read_names(reader, &inner, preset_names(), custom);
             policies.extend(presets.into_iter().filter(|policy| !has_table(policy)));
             continue;
         }
@@ -121,17 +130,17 @@ fn tables(
         let of = section.read(reader, OF, |reader, item| word(reader, item, names(custom)));
         let of = of.or_else(|| is_expression(entry, custom).then_some("expression"));
         let name = of.unwrap_or(&entry.key);
-        if let Some(mut policy) = called(name, custom) {
-            let variant = System::of(name).map(|system| variant(system, reader, &mut section));
+        if let Some(mut policy) = resolve(name, custom) {
+            let variant = System::of(name).map(|system| read_variant(system, reader, &mut section));
             if variant.is_some() {
-                policy = presets::called(name, variant.clone(), &[]).expect("it was found");
+                policy = presets::called(name, variant.clone(), &[]).expect("the name was resolved above");
             }
             policy.keys(&mut Keys::Read(reader, &mut section));
             section.close(reader);
-            // Reading has given the keys that are left out the defaults of the policy, not those of the preset.
+            // Reading reset omitted keys to the policy's defaults. Restore those of the preset.
             if let PolicyConfig::Preset(_) = policy {
                 policy =
-                    presets::called(name, variant, entry.node.entries()).expect("it was found");
+                    presets::called(name, variant, entry.node.entries()).expect("the name was resolved above");
             }
             let is_renamed = entry.key != policy.name() && of.is_some();
             policies.push(if is_renamed {
@@ -144,14 +153,15 @@ fn tables(
     policies
 }
 
-/// A table of any name with the key `lowest`, however it is misspelt, needs no [`OF`].
+/// Returns whether a table defines an `expression` policy without saying so with [`OF`]: its name
+/// is unknown, and it has the key `lowest` or a misspelling of it.
 fn is_expression(entry: &Entry, custom: &[PolicyConfig]) -> bool {
     let is_lowest = |inner: &Entry| nearest(&inner.key, &["lowest"]).is_some();
-    entry.node.entries().iter().any(is_lowest) && called(&entry.key, custom).is_none()
+    entry.node.entries().iter().any(is_lowest) && resolve(&entry.key, custom).is_none()
 }
 
-/// Reads which version and configuration of a system is meant.
-fn variant(system: &System, reader: &mut SettingsReader<'_>, section: &mut Section<'_>) -> Variant {
+/// Reads the `version` and `plain` keys of a system's table.
+fn read_variant(system: &System, reader: &mut SettingsReader<'_>, section: &mut Section<'_>) -> Variant {
     section.allow(reader.of_balancers.iter().copied());
     let version = section.read(reader, "version", |reader, item| {
         let version = text(reader, item)?;
@@ -172,7 +182,7 @@ fn variant(system: &System, reader: &mut SettingsReader<'_>, section: &mut Secti
 }
 
 impl PolicyConfig {
-    /// The documentation of its parameters.
+    /// Returns the documentation of the policy's keys.
     pub fn listed(&self) -> Vec<Key> {
         let mut keys = Vec::new();
         let path = format!("policy.{}", self.name());
@@ -180,6 +190,7 @@ impl PolicyConfig {
         keys
     }
 
+    /// Returns the policy's keys and values as they are written to a scenario file.
     pub(crate) fn written(&self) -> Vec<(String, Written)> {
         let mut pairs = Keys::written(|keys| self.clone().keys(keys));
         let Self::Preset(PresetPolicy {
@@ -201,7 +212,7 @@ impl PolicyConfig {
         pairs
     }
 
-    /// The parameters as `key=value` joined by `;`.
+    /// Formats the settings as `key=value` pairs joined by `;`.
     pub fn params(&self) -> String {
         self.param_list().join(";")
     }

@@ -1,13 +1,18 @@
-//! Smooth weighted round robin: NGINX's default.
+//! Smooth weighted round robin, NGINX's default policy.
 //!
-//! Source: `ngx_http_upstream_round_robin.c`. At every selection each fit server gains its effective weight; the first
-//! with the most is selected and loses what all have gained. Weights 5, 1, 1 give a a b a c a a. O(log servers).
+//! At each selection, every usable server adds its effective weight to a running total. The first
+//! server with the highest total is selected and loses the sum of all gains. Weights 5, 1 and 1
+//! give the sequence a a b a c a a. [`super::nginx`] has the implementation.
+//!
+//! Cost: O(log servers). Source: `ngx_http_upstream_round_robin.c`.
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
 
 settings! {
+    /// Settings of the `smooth_weighted_round_robin` policy.
     pub struct SmoothWeightedRoundRobinConfig {
+        /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();
     }
 }
@@ -17,7 +22,7 @@ impl Parameters for SmoothWeightedRoundRobinConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        boxed(Peers::new(fleet, self.nginx))
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        boxed(Peers::new(context, self.nginx))
     }
 }

@@ -1,21 +1,29 @@
-//! gRPC's weighted round robin: static strides. O(largest weight / mean weight) expected.
+//! gRPC's weighted round robin, which uses a static stride scheduler.
 //!
-//! Source: gRFC A58 and grpc-go's `weightedroundrobin` scheduler. Weights are scaled to `1..=65535`, the largest to
-//! 65535. A counter increases by one per step; it names a server (`counter mod n`) and a generation (`counter div n`).
-//! The server is selected if `(weight * generation + server * 32767) mod 65535 >= 65535 - weight`: `weight` times in
-//! 65535 generations, evenly spread. With one server, or weights that are all equal after scaling, it is round robin.
+//! Weights are scaled so that the largest is 65,535. A counter advances by one per step and yields
+//! a server (`counter mod n`) and a generation (`counter div n`). The server is selected if
+//! `(weight * generation + server * 32767) mod 65535 >= 65535 - weight`, which holds in `weight`
+//! out of 65,535 generations, evenly spread. With one server, or if all scaled weights are equal,
+//! this is plain round robin.
 //!
-//! gRPC creates a new scheduler when servers come or go. Here a step at an ineligible server is skipped, and after a
-//! few such steps the next eligible server in turn is selected, O(servers).
+//! gRPC creates a new scheduler when servers come or go. Here, an ineligible server's turn is
+//! skipped. After several skips in a row, an O(servers) scan selects the next eligible server.
+//!
+//! Cost: O(largest weight / mean weight) expected. Source: gRFC A58 and the scheduler of grpc-go's
+//! `weightedroundrobin`.
 
 use super::prelude::*;
 use super::weights::{Weights, WeightsConfig};
 
 settings! {
+    /// Settings of the `static_stride` policy.
     pub struct StaticStrideConfig {
+        /// Where the weights come from.
         .. weights: WeightsConfig = WeightsConfig::default();
-        /// Each node's counter starts at random. false: nodes move in step.
+        /// Start each load balancer at a random point of the schedule. If false, all load balancers
+        /// move in lockstep.
         "random_start" => random_start: bool = true, Flag;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
@@ -25,13 +33,13 @@ impl Parameters for StaticStrideConfig {
         self.weights.needs()
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
         let counter = if self.random_start {
             stream.next_u32()
         } else {
             0
         };
-        let weights = Weights::new(fleet, &self.weights);
+        let weights = Weights::new(context, &self.weights);
         let capacity_gate = self.capacity_gate;
         boxed(StaticStride {
             weights,
@@ -71,18 +79,18 @@ impl Policy for StaticStride {
 }
 
 /// The largest scaled weight.
-const MOST: u64 = u16::MAX as u64;
+const MAX_WEIGHT: u64 = u16::MAX as u64;
 
 #[derive(Debug)]
 struct Strides {
-    /// Scaled; empty: all are equal.
+    /// The scaled weights, or empty if all are equal.
     weights: Vec<u16>,
     servers: u32,
     counter: u32,
 }
 
 impl Strides {
-    /// A weight of 0 stands for the mean of the others.
+    /// Creates the scheduler. A weight of 0 is unknown and is replaced by the mean of the others.
     fn new(weights: &[f64], counter: u32) -> Self {
         let known: Vec<f64> = weights
             .iter()
@@ -91,12 +99,12 @@ impl Strides {
             .collect();
         let mut scaled = Vec::new();
         if known.len() > 1 {
-            let scale = MOST as f64 / known.iter().copied().fold(0.0, f64::max);
+            let scale = MAX_WEIGHT as f64 / known.iter().copied().fold(0.0, f64::max);
             let mean = known.iter().sum::<f64>() / known.len() as f64;
-            let of =
+            let to_scaled =
                 |weight: f64| (scale * if weight > 0.0 { weight } else { mean }).round() as u16;
-            scaled.extend(weights.iter().copied().map(of));
-            if scaled.iter().all(|&weight| weight == of(mean)) {
+            scaled.extend(weights.iter().copied().map(to_scaled));
+            if scaled.iter().all(|&weight| weight == to_scaled(mean)) {
                 scaled.clear();
             }
         }
@@ -107,7 +115,7 @@ impl Strides {
         }
     }
 
-    /// The next server, eligible or not.
+    /// Returns the next server of the schedule, eligible or not.
     fn step(&mut self) -> u32 {
         loop {
             let (generation, server) = (self.counter / self.servers, self.counter % self.servers);
@@ -116,8 +124,8 @@ impl Strides {
                 return server;
             };
             let weight = u64::from(weight);
-            let spread = weight * u64::from(generation) + u64::from(server) * (MOST / 2);
-            if spread % MOST >= MOST - weight {
+            let spread = weight * u64::from(generation) + u64::from(server) * (MAX_WEIGHT / 2);
+            if spread % MAX_WEIGHT >= MAX_WEIGHT - weight {
                 return server;
             }
         }
@@ -146,13 +154,13 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Against the definition, for all generations and servers in order.
+        /// Evaluates the formula of gRFC A58 for consecutive counter values.
         #[test]
-        fn selections_are_those_of_the_definition(
+        fn selections_match_the_definition(
             mut weights in proptest::collection::vec(1_u64..=65_535, 3..20),
             from in 0_u32..1 << 31,
         ) {
-            // So that the others are scaled to themselves.
+            // With this as the largest weight, scaling leaves all weights unchanged.
             weights[0] = 65_535;
             let given: Vec<f64> = weights.iter().map(|&weight| weight as f64).collect();
             let mut strides = Strides::new(&given, from);
@@ -170,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_and_unknown_weights() {
+    fn equal_weights_give_round_robin_and_unknown_ones_get_the_mean() {
         for weights in [[0.0; 3], [0.0, 7.0, 0.0], [4.0; 3]] {
             let mut strides = Strides::new(&weights, 0);
             let steps: Vec<u32> = (0..6).map(|_| strides.step()).collect();

@@ -1,4 +1,5 @@
-//! Policies that keep servers in an order select what a scan of all servers finds. And views for other tests.
+//! Checks that policies which keep servers sorted select the same server as a linear scan. Also
+//! provides fixtures for the tests of other modules.
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use crate::messages::Report;
 use crate::model::failure::FailureKind;
 use crate::model::hashing::bound::Overflow;
 
+/// Returns the context of a scenario with `servers` identical servers.
 pub fn fleet(servers: u32, capacity: u16) -> Fleet {
     let text = format!(
         "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\ncapacity = {capacity}\n\
@@ -29,36 +31,36 @@ pub fn fleet(servers: u32, capacity: u16) -> Fleet {
     Setup::new(&scenario, 0, 0).fleet
 }
 
-/// All servers known and idle.
+/// Returns a view in which all servers are known and idle.
 pub fn view(servers: u32, capacity: u16) -> View {
     View::new(&fleet(servers, capacity), true)
 }
 
-/// No heartbeat is too old.
+/// Returns candidates for which no heartbeat has timed out.
 pub fn candidates(view: &View, at_ns: Nanos, excluded: Option<ServerId>) -> Candidates<'_> {
     let freshness = Freshness::new(&Ticks::new(1, 1), 0, Nanos::MAX / 2);
     Candidates::new(view, &freshness, at_ns, excluded)
 }
 
+/// Computes the sort key of a server from the candidates, its ID and its weight.
 type Key = fn(&Candidates<'_>, u32, f64) -> f64;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Ties {
     First,
     Random,
-    /// Who was not sent anything and sent no response for longest.
+    /// The server with the oldest last request or response wins.
     Oldest,
 }
 
-/// Looks at every server.
+/// A reference policy that scans all servers for the lowest key.
 #[derive(Debug)]
 struct Scan {
-    /// Of a server with this weight.
     key: Key,
     ties: Ties,
     gate: bool,
     weights: Arc<[f64]>,
-    /// Step of the last request or response, by server.
+    /// The step of each server's last request or response.
     changed: Vec<u32>,
     step: u32,
 }
@@ -73,13 +75,13 @@ impl Scan {
 impl Policy for Scan {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let key = |server| (self.key)(candidates, server, self.weights[server as usize]);
-        let least = candidates
+        let lowest = candidates
             .eligible(self.gate)
             .map(key)
             .min_by(f64::total_cmp)?;
         let mut tied: Vec<u32> = candidates
             .eligible(self.gate)
-            .filter(|&s| key(s).total_cmp(&least).is_eq())
+            .filter(|&s| key(s).total_cmp(&lowest).is_eq())
             .collect();
         if self.ties == Ties::Oldest {
             tied.sort_by_key(|&server| self.changed[server as usize]);
@@ -102,13 +104,14 @@ impl Policy for Scan {
     }
 }
 
-/// As in NGINX's source: a pass over all servers for the least score, and one for the turns of equal ones.
+/// A reference policy that follows NGINX's source: one pass finds the lowest score, and a second
+/// pass runs weighted round robin among the tied servers.
 #[derive(Debug)]
 struct NginxScan {
     config: NginxConfig,
     retry_on: Vec<FailureKind>,
     peers: Vec<Peer>,
-    /// Every fit server takes part in each turn.
+    /// Whether all scores are equal, so that every usable server takes part in each turn.
     is_round_robin: bool,
 }
 
@@ -134,7 +137,7 @@ impl Policy for NginxScan {
             peer.checked_ns
                 .is_none_or(|ns| at_ns - ns > fail_timeout_ns)
         };
-        let is_fit = |server: u32, peer: &Peer| {
+        let is_usable = |server: u32, peer: &Peer| {
             candidates.is_eligible(server, capacity_gate)
                 && (max_fails == 0 || peer.fails < max_fails || is_unchecked(peer))
         };
@@ -148,18 +151,18 @@ impl Policy for NginxScan {
         let mut best: Option<(u32, f64)> = None;
         for (server, peer) in (0..)
             .zip(&self.peers)
-            .filter(|&(server, peer)| is_fit(server, peer))
+            .filter(|&(server, peer)| is_usable(server, peer))
         {
-            let of_server = f64::from(score(server)) / peer.weight;
-            if best.is_none_or(|(_, of_best)| of_server < of_best) {
-                best = Some((server, of_server));
+            let server_score = f64::from(score(server)) / peer.weight;
+            if best.is_none_or(|(_, best_score)| server_score < best_score) {
+                best = Some((server, server_score));
             }
         }
-        let (mut best, least) = best?;
+        let (mut best, lowest) = best?;
         let takes_part = |server: u32, peer: &Peer| {
-            is_fit(server, peer)
+            is_usable(server, peer)
                 && (f64::from(score(server)) / peer.weight)
-                    .total_cmp(&least)
+                    .total_cmp(&lowest)
                     .is_eq()
         };
         let count = (0..)
@@ -167,14 +170,14 @@ impl Policy for NginxScan {
             .filter(|&(server, peer)| takes_part(server, peer))
             .count();
         if count > 1 || self.is_round_robin {
-            let (mut total, mut most) = (0.0, f64::NEG_INFINITY);
+            let (mut total, mut highest) = (0.0, f64::NEG_INFINITY);
             for (server, peer) in (0..).zip(&mut self.peers) {
                 if takes_part(server, peer) {
                     peer.current += peer.effective;
                     total += peer.effective;
                     peer.effective = peer.weight.min(peer.effective + 1.0);
-                    if peer.current > most {
-                        (best, most) = (server, peer.current);
+                    if peer.current > highest {
+                        (best, highest) = (server, peer.current);
                     }
                 }
             }
@@ -215,10 +218,13 @@ impl Policy for NginxScan {
 const SERVERS: u32 = 40;
 const QUANTUM_NS: Nanos = 50 * MILLISECOND;
 
-/// Random heartbeats, requests, responses, rejections and exclusions. In quiet times every change is announced, so
-/// that the order is kept from one selection to the next. `scan` gets the same random numbers as the policy.
+/// Feeds a policy random heartbeats, requests, responses, rejections and ejections, and checks that
+/// it selects the same servers as `scan`, which gets the same random numbers.
+///
+/// Half of the steps only make changes that the policy is notified of, so that its sort order is
+/// reused across selections instead of being rebuilt.
 fn compare(
-    fleet: &Fleet,
+    context: &Fleet,
     parameters: &dyn Parameters,
     mut scan: Option<&mut dyn Policy>,
     seed: u64,
@@ -226,8 +232,8 @@ fn compare(
     let ticks = Ticks::new(QUANTUM_NS, QUANTUM_NS);
     let mut rng = stream(seed, 0, Purpose::Chaos, 0);
     let mut draws = stream(seed, 0, Purpose::Policy, 0);
-    let mut view = View::new(fleet, parameters.corrects_own_sends());
-    let mut policy = parameters.build(fleet, NodeId(0), &mut draws);
+    let mut view = View::new(context, parameters.corrects_own_sends());
+    let mut policy = parameters.build(context, NodeId(0), &mut draws);
     let mut selected = None;
     for step in 1..600_u32 {
         let at_ns = u64::from(step) * QUANTUM_NS;
@@ -248,7 +254,7 @@ fn compare(
                 policy.on_report(server, &view.states[server]);
             }
             8..12 => {
-                // Retries and connections also use other servers than the one selected.
+                // Retries and persistent connections may use a server other than the selected one.
                 let server = selected.filter(|_| rng.random_bool(0.7)).unwrap_or(server);
                 view.states[server].own += 1;
                 policy.on_send(server, &view.states[server], at_ns);
@@ -290,10 +296,10 @@ fn compare(
         let excluded = rng.random_bool(0.1).then_some(server);
         let freshness = Freshness::new(&ticks, at_ns, 150 * QUANTUM_NS);
         let candidates = Candidates::new(&view, &freshness, at_ns, excluded);
-        let mut same = draws.clone();
+        let mut scan_draws = draws.clone();
         selected = policy.choose(&candidates, &mut draws);
         if let Some(scan) = &mut scan {
-            let expected = scan.choose(&candidates, &mut same);
+            let expected = scan.choose(&candidates, &mut scan_draws);
             assert_eq!(
                 selected, expected,
                 "{parameters:?}, seed {seed}, step {step}"
@@ -303,31 +309,31 @@ fn compare(
 }
 
 #[test]
-fn the_first_in_order_is_that_of_a_scan() {
-    let own: Key = |candidates, server, _| candidates.state(server).own.into();
+fn sorted_policies_agree_with_a_linear_scan() {
+    let in_flight: Key = |candidates, server, _| candidates.state(server).own.into();
     let load: Key = |candidates, server, _| candidates.load(server).into();
-    // HAProxy: 0 or (in flight + 1) / weight, in whole steps of 1/256.
-    let next: Key = |candidates, server, weight| {
-        let own = candidates.state(server).own;
-        if own == 0 {
+    // HAProxy's key: 0 if idle, otherwise (in_flight + 1) / weight in steps of 1/256.
+    let haproxy_key: Key = |candidates, server, weight| {
+        let in_flight = candidates.state(server).own;
+        if in_flight == 0 {
             0.0
         } else {
-            (256 * (own + 1) / weight as u32).into()
+            (256 * (in_flight + 1) / weight as u32).into()
         }
     };
     for seed in 0..20 {
-        let mut fleet = fleet(SERVERS, 3);
+        let mut context = fleet(SERVERS, 3);
         let weight = |server: u32| f64::from([1_u8, 1, 3, 2, 7][(server as usize * seed) % 5]);
-        fleet.weights = (0..SERVERS).map(weight).collect();
+        context.weights = (0..SERVERS).map(weight).collect();
         let errors = [
             vec![],
             vec![FailureKind::Failed],
             vec![FailureKind::Failed, FailureKind::Full],
         ];
-        fleet.retry_on = errors[seed % 3].clone();
+        context.retry_on = errors[seed % 3].clone();
         let gate = seed % 4 == 0;
         let scan = |key, ties| {
-            let (weights, changed) = (Arc::clone(&fleet.weights), vec![0; SERVERS as usize]);
+            let (weights, changed) = (Arc::clone(&context.weights), vec![0; SERVERS as usize]);
             Scan {
                 key,
                 ties,
@@ -338,15 +344,15 @@ fn the_first_in_order_is_that_of_a_scan() {
             }
         };
         let compare = |parameters: &dyn Parameters, scan: Option<&mut dyn Policy>| {
-            compare(&fleet, parameters, scan, seed as u64);
+            compare(&context, parameters, scan, seed as u64);
         };
 
-        let (ties, same) = [
+        let (ties, scan_ties) = [
             (DrawTies::First, Ties::First),
             (DrawTies::Random, Ties::Random),
         ][seed % 2];
         for (signal, key) in [
-            (LoadSignal::Own, own),
+            (LoadSignal::Own, in_flight),
             (LoadSignal::Combined, load),
             (LoadSignal::Reported, load),
         ] {
@@ -358,14 +364,14 @@ fn the_first_in_order_is_that_of_a_scan() {
                 ties,
                 capacity_gate: gate,
             };
-            compare(&all, Some(&mut scan(key, same)));
+            compare(&all, Some(&mut scan(key, scan_ties)));
         }
         for (takes_oldest, ties) in [(true, Ties::Oldest), (false, Ties::Random)] {
             let connections = LeastConnectionsConfig {
                 takes_oldest,
                 capacity_gate: gate,
             };
-            compare(&connections, Some(&mut scan(next, ties)));
+            compare(&connections, Some(&mut scan(haproxy_key, ties)));
         }
 
         let (max_fails, fail_timeout_ns) = (seed as u32 % 3, 30 * QUANTUM_NS);
@@ -380,8 +386,8 @@ fn the_first_in_order_is_that_of_a_scan() {
                 effective: weight,
                 ..Peer::default()
             };
-            let peers = fleet.weights.iter().map(peer).collect();
-            let retry_on = fleet.retry_on.clone();
+            let peers = context.weights.iter().map(peer).collect();
+            let retry_on = context.retry_on.clone();
             NginxScan {
                 config: nginx,
                 retry_on,
@@ -397,7 +403,7 @@ fn the_first_in_order_is_that_of_a_scan() {
             &LeastConnectionsInTurnsConfig { nginx },
             Some(&mut nginx_scan(false)),
         );
-        // Without a scan of their own: `Watch` checks that it misses no change.
+        // These have no reference scan, but `ChangeTracker` asserts that no change is missed.
         compare(
             &LeastTimeConfig {
                 inflight: seed % 2 == 0,

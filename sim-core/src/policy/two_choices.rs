@@ -1,7 +1,9 @@
-//! Power of d choices: the least loaded of a few servers drawn at random. O(choices).
+//! Power of d choices: selects the least loaded of a few servers drawn at random.
 //!
-//! Source: Vvedenskaya, Dobrushin, Karpelevich 1996; Mitzenmacher 1996. Envoy and gRPC draw with replacement,
-//! Finagle and tower without. With `choices = "all"` it is the least loaded of all: [`LeastLoaded`].
+//! Envoy and gRPC draw with replacement; Finagle and tower draw without. With `choices = "all"`,
+//! [`LeastLoaded`] implements the policy.
+//!
+//! Cost: O(choices). Source: Vvedenskaya, Dobrushin and Karpelevich 1996; Mitzenmacher 1996.
 
 use super::least_loaded::LeastLoaded;
 use super::prelude::*;
@@ -10,35 +12,50 @@ use super::view::View;
 use crate::base::rng::distinct_pair;
 
 settings! {
+    /// Settings of the `two_choices` policy.
     pub struct TwoChoicesConfig {
-        /// How many are drawn. More: better with fresh views, herds with stale ones.
+        /// Number of servers drawn for each request. More choices balance better if load data is
+        /// fresh, but cause herding if it is stale.
         "choices" => choices: Option<u32> = Some(2),
             Or("all", Within("1 to the servers", count(..).of("servers")));
-        /// Whether one server may be drawn twice. true: slightly worse, simpler theory. next: the next server stands
-        /// for one drawn again, as in Traefik.
+        /// Whether the same server can be drawn twice, which balances slightly worse. `next`:
+        /// replace a repeated draw with the next server in the list, as Traefik does.
         "replacement" => replacement: Option<bool> = Some(false), Or("next", Flag);
-        /// What a node takes for a server's load. own: never stale, blind to other nodes. reported: stale.
+        /// The load that is compared. `own`: this load balancer's in-flight requests, which are
+        /// exact but ignore other load balancers. `reported`: the load in the last heartbeat, which
+        /// may be stale. `combined`: the reported load, corrected for this load balancer's requests
+        /// since then.
         "signal" => signal: LoadSignal = LoadSignal::Combined, OneOf;
-        /// Which of several servers with equal loads is chosen.
+        /// How to choose among servers with equal loads: at random, or the first one drawn.
         "ties" => ties: DrawTies = DrawTies::Random, OneOf;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 
+    /// The measure of load that `two_choices` compares.
     #[derive(Copy, Eq)]
     pub enum LoadSignal {
+        /// The reported load, corrected for the local requests since the heartbeat.
         "combined" => Combined;
+        /// The local in-flight requests only.
         "own" => Own;
+        /// The load in the newest heartbeat, uncorrected.
         "reported" => Reported;
     }
 
+    /// How `two_choices` chooses among servers with equal loads.
     #[derive(Copy, Eq)]
     pub enum DrawTies {
+        /// Each tied server is equally likely.
         "random" => Random;
+        /// The first server drawn wins. With `choices = "all"`, the lowest ID wins.
         "first" => First;
     }
 }
 
 impl LoadSignal {
+    /// Returns a server's load by this measure. The view already distinguishes `Combined` from
+    /// `Reported`.
     pub(super) fn load(self, candidates: &Candidates<'_>, state: &ServerState) -> u32 {
         if self == Self::Own {
             state.own
@@ -54,32 +71,32 @@ impl Parameters for TwoChoicesConfig {
             .allowed("a whole number, at least 1, or \"all\"");
         checker.check(self.choices != Some(0), "choices", &[], message);
         let servers = checker.limits.servers;
-        let fine = self.replacement != Some(false)
+        let is_valid = self.replacement != Some(false)
             || self.choices.is_none_or(|drawn| u64::from(drawn) <= servers);
         let message = ErrorMessage::new("there are not that many different servers")
             .allowed(format!("1 to {servers}, or \"all\""))
             .help("write choices = \"all\", or replacement = true");
-        checker.check(fine, "choices", &SERVER_COUNTS, message);
+        checker.check(is_valid, "choices", &SERVER_COUNTS, message);
     }
 
     fn corrects_own_sends(&self) -> bool {
         self.signal != LoadSignal::Reported
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let config = self.clone();
         if self.choices.is_none() {
-            let winner = if self.ties == DrawTies::Random {
+            let tie_break = if self.ties == DrawTies::Random {
                 Winner::Random
             } else {
                 Winner::First
             };
-            let ranking = Ranking::new(fleet, winner);
+            let ranking = Ranking::new(context, tie_break);
             return boxed(LeastLoaded { config, ranking });
         }
-        // In subsets, priority levels and zones servers are drawn in other ways.
-        let is_plain = !fleet.has_subsets && fleet.sets.is_none();
-        let distinct_pair = self.choices == Some(2) && self.replacement == Some(false) && is_plain;
+        // The fast path draws from all IDs, so it cannot serve subsets, levels or zones.
+        let uses_all_servers = !context.has_subsets && context.sets.is_none();
+        let distinct_pair = self.choices == Some(2) && self.replacement == Some(false) && uses_all_servers;
         SelectionIndex::TwoChoices(TwoChoices {
             config,
             distinct_pair,
@@ -88,18 +105,19 @@ impl Parameters for TwoChoicesConfig {
     }
 }
 
+/// The `two_choices` policy with a fixed number of choices at one load balancer.
 #[derive(Debug)]
 pub struct TwoChoices {
     config: TwoChoicesConfig,
-    /// Two different servers are drawn with one random number: the frequent case.
+    /// Whether the fast path applies, which draws two distinct servers with one random number.
     distinct_pair: bool,
     drawn: Vec<ServerId>,
 }
 
 impl TwoChoices {
-    /// One draw after the other, each among all eligible servers.
+    /// The general path: draws the servers one at a time from the eligible ones.
     #[inline(never)]
-    fn choose_in_turn(
+    fn choose_sequentially(
         &mut self,
         candidates: &Candidates<'_>,
         stream: &mut Stream,
@@ -111,7 +129,7 @@ impl TwoChoices {
             ties,
             capacity_gate,
         } = self.config;
-        let mut least = Least::default();
+        let mut best = Least::default();
         self.drawn.clear();
         for _ in 0..choices.unwrap_or(0) {
             let drawn = match replacement {
@@ -123,15 +141,16 @@ impl TwoChoices {
                 self.drawn.push(ServerId(server));
             }
             let load = signal.load(candidates, candidates.state(server));
-            least.offer(
+            best.offer(
                 load,
                 server,
                 (ties == DrawTies::Random).then_some(&mut *stream),
             );
         }
-        least.server()
+        best.server()
     }
 
+    /// Draws an eligible server. If it was drawn before, returns the next eligible one instead.
     fn draw_or_next(&self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
         let gate = self.config.capacity_gate;
         let server = candidates.draw_eligible(gate, stream)?;
@@ -146,7 +165,7 @@ impl TwoChoices {
     }
 }
 
-/// The server with the least key; of several each with the same chance, or the first without a stream.
+/// Tracks the server with the lowest key among those offered.
 #[derive(Default)]
 pub(super) struct Least<K> {
     best: Option<(K, u32)>,
@@ -154,11 +173,13 @@ pub(super) struct Least<K> {
 }
 
 impl<K: PartialOrd> Least<K> {
+    /// Considers `server`. With a `stream`, all tied servers are equally likely to be kept
+    /// (reservoir sampling); without one, the first is kept.
     #[inline]
     pub(super) fn offer(&mut self, key: K, server: u32, stream: Option<&mut Stream>) {
         match &mut self.best {
-            Some((least, _)) if key > *least => {}
-            Some((least, best)) if key == *least => {
+            Some((lowest, _)) if key > *lowest => {}
+            Some((lowest, best)) if key == *lowest => {
                 if let Some(stream) = stream {
                     self.tied += 1;
                     if below(stream, self.tied) == 0 {
@@ -173,6 +194,7 @@ impl<K: PartialOrd> Least<K> {
         }
     }
 
+    /// Returns the best server so far.
     pub(super) fn server(&self) -> Option<ServerId> {
         self.best.as_ref().map(|&(_, server)| ServerId(server))
     }
@@ -188,10 +210,10 @@ impl Policy for TwoChoices {
         if self.distinct_pair && candidates.reach() >= 2 {
             // If both are eligible, the pair is uniform among the eligible ones.
             let (a, b) = distinct_pair(stream, candidates.reach());
-            let (of_a, of_b) = (candidates.state(a), candidates.state(b));
-            // Not `&&`: both nearly always are.
+            let (state_a, state_b) = (candidates.state(a), candidates.state(b));
+            // Both are nearly always eligible, so `&` is faster than a short-circuiting `&&`.
             let are_eligible = |gate| {
-                candidates.is_eligible_by(a, of_a, gate) & candidates.is_eligible_by(b, of_b, gate)
+                candidates.is_eligible_by(a, state_a, gate) & candidates.is_eligible_by(b, state_b, gate)
             };
             let is_gated = self.config.capacity_gate;
             let are_eligible = if is_gated {
@@ -200,12 +222,12 @@ impl Policy for TwoChoices {
                 are_eligible(false)
             };
             if are_eligible {
-                let load_a = self.config.signal.load(candidates, of_a);
-                let load_b = self.config.signal.load(candidates, of_b);
+                let load_a = self.config.signal.load(candidates, state_a);
+                let load_b = self.config.signal.load(candidates, state_b);
                 if load_a == load_b && self.config.ties == DrawTies::Random {
                     return Some(ServerId(if below(stream, 2) == 0 { b } else { a }));
                 }
-                // No branch: the result cannot be predicted.
+                // Avoid a branch, because the CPU cannot predict this comparison.
                 return Some(ServerId(std::hint::select_unpredictable(
                     load_b < load_a,
                     b,
@@ -213,9 +235,9 @@ impl Policy for TwoChoices {
                 )));
             }
         }
-        // A copy: the candidates of the frequent case then never have to be in memory.
+        // Pass a copy, so that the fast path can keep `candidates` in registers.
         let candidates = *candidates;
-        self.choose_in_turn(&candidates, stream)
+        self.choose_sequentially(&candidates, stream)
     }
 
     fn touch_ahead(&self, view: &View, stream: &Stream, arrivals: usize) {

@@ -1,6 +1,7 @@
-//! An eligible server drawn in proportion to its configured weight. O(1) while most servers are eligible.
+//! Draws an eligible server in proportion to its configured weight.
 //!
-//! Source: every proxy's weighted random (Envoy `random`, AWS `weighted_random`).
+//! Cost: O(1) while most servers are eligible. Source: the weighted random policy of many proxies,
+//! such as Envoy's `random` and AWS's `weighted_random`.
 
 use std::sync::Arc;
 
@@ -9,16 +10,18 @@ use super::prelude::*;
 use super::view::draw_weighted;
 
 settings! {
+    /// Settings of the `weighted_random` policy.
     pub struct WeightedRandomConfig {
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
 impl Parameters for WeightedRandomConfig {
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let capacity_gate = self.capacity_gate;
         boxed(WeightedRandom {
-            draw: WeightedDraw::new(fleet),
+            draw: WeightedDraw::new(context),
             capacity_gate,
         })
     }
@@ -31,7 +34,8 @@ struct WeightedRandom {
 }
 
 impl Policy for WeightedRandom {
-    /// Some blind draws, then one scan of all servers: both follow the weights of the eligible servers.
+    /// Tries a few draws from all servers, then scans. Both methods follow the weights of the
+    /// eligible servers.
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         for _ in 0..BLIND_DRAWS {
             let server = self.draw.draw(candidates, stream)?;
@@ -47,6 +51,7 @@ impl Policy for WeightedRandom {
     }
 }
 
+/// Draws servers in proportion to their configured weights.
 #[derive(Debug, Default)]
 pub struct WeightedDraw {
     weights: Arc<[f64]>,
@@ -55,18 +60,21 @@ pub struct WeightedDraw {
 }
 
 impl WeightedDraw {
-    pub fn new(fleet: &Fleet) -> Self {
+    /// Creates the sampler. Its table is built on the first draw.
+    pub fn new(context: &Fleet) -> Self {
         Self {
-            weights: Arc::clone(&fleet.weights),
+            weights: Arc::clone(&context.weights),
             ..Self::default()
         }
     }
 
+    /// Returns the configured weight of `server`.
     pub fn weight(&self, server: u32) -> f64 {
         self.weights[server as usize]
     }
 
-    /// A server, eligible or not. O(1).
+    /// Draws a server, eligible or not, or returns `None` if there are no servers. O(1) unless the
+    /// list of servers has changed.
     pub fn draw(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
         if self.members.has_changed(candidates) {
             let weights: Vec<f64> = self.members.iter().map(|s| self.weight(s)).collect();
@@ -76,24 +84,26 @@ impl WeightedDraw {
     }
 }
 
-/// Draws from `0..n` in proportion to weights by the alias method (Walker 1977, Vose 1991). O(n) to build, O(1) a draw.
+/// Draws from `0..n` in proportion to weights with the alias method (Walker 1977, Vose 1991).
+/// Building takes O(n) and a draw O(1).
 ///
-/// All columns are equally tall and hold at most two outcomes: their own number up to a threshold, another above.
+/// The table has `n` equally likely columns. Each yields its own index below a threshold, and one
+/// other index, its alias, above it.
 #[derive(Debug, Default)]
 pub struct AliasTable {
-    /// Threshold and other outcome of each.
+    /// The threshold and alias of each column.
     columns: Vec<(u32, u32)>,
 }
 
 impl AliasTable {
-    /// Weights are above 0.
+    /// Builds the table. All weights must be positive.
     pub fn new(weights: &[f64]) -> Self {
         let mean = weights.iter().sum::<f64>() / weights.len() as f64;
         let mut height: Vec<f64> = weights.iter().map(|weight| weight / mean).collect();
         let (mut low, mut high): (Vec<u32>, Vec<u32>) =
             (0..weights.len() as u32).partition(|&i| height[i as usize] < 1.0);
         let mut columns: Vec<_> = (0..weights.len() as u32)
-            .map(|own| (u32::MAX, own))
+            .map(|index| (u32::MAX, index))
             .collect();
         while let (Some(&short), Some(&tall)) = (low.last(), high.last()) {
             low.pop();
@@ -105,19 +115,20 @@ impl AliasTable {
                 low.push(tall);
             }
         }
-        // The columns left are full but for rounding.
+        // The remaining columns are full, apart from rounding errors.
         Self { columns }
     }
 
-    /// The upper half of a random number selects the column, the lower half the outcome in it.
+    /// Maps 64 random bits to an index. The upper half selects the column, and the lower half is
+    /// compared with its threshold.
     #[inline]
     pub fn draw(&self, bits: u64) -> u32 {
         let column = ((bits >> 32) * self.columns.len() as u64) >> 32;
-        let (threshold, other) = self.columns[column as usize];
+        let (threshold, alias) = self.columns[column as usize];
         if (bits as u32) < threshold {
             column as u32
         } else {
-            other
+            alias
         }
     }
 }
@@ -128,17 +139,17 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Against the definition: probabilities in proportion to weights.
+        /// The table's probabilities must be proportional to the weights.
         #[test]
         fn table_holds_the_distribution(
             weights in proptest::collection::vec(1e-3_f64..1e3, 1..60),
         ) {
             let AliasTable { columns } = AliasTable::new(&weights);
             let mut heights = vec![0.0; columns.len()];
-            for (own, &(threshold, other)) in columns.iter().enumerate() {
+            for (index, &(threshold, alias)) in columns.iter().enumerate() {
                 let share = f64::from(threshold) / 2_f64.powi(32);
-                heights[own] += share;
-                heights[other as usize] += 1.0 - share;
+                heights[index] += share;
+                heights[alias as usize] += 1.0 - share;
             }
             let mean = weights.iter().sum::<f64>() / weights.len() as f64;
             for (height, weight) in heights.iter().zip(&weights) {

@@ -1,19 +1,24 @@
-//! NGINX's random two: the less loaded of two servers drawn by weight. O(1).
+//! NGINX's `random two least_conn`: selects the less loaded of two servers drawn by weight.
 //!
-//! Source: `ngx_http_upstream_random_module.c`, `random two least_conn`. Servers are drawn in proportion to weight until
-//! two different ones are fit. The first is selected if it has fewer own in-flight requests per weight, otherwise the
-//! second. After more than 20 unsuccessful draws: smooth weighted round robin ([`super::nginx`]).
+//! Servers are drawn in proportion to their weights until two distinct usable ones are found. The
+//! first wins if it has fewer local in-flight requests per weight; otherwise the second wins. After
+//! more than 20 unsuccessful draws, the policy falls back to smooth weighted round robin
+//! ([`super::nginx`]).
+//!
+//! Cost: O(1). Source: `ngx_http_upstream_random_module.c`.
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
 use super::ranking::Watch;
 use super::weighted_random::WeightedDraw;
 
-/// Unsuccessful draws before the one that ends them.
-const TRIES: u32 = 20;
+/// Number of unsuccessful draws that NGINX tolerates before it falls back to round robin.
+const MAX_TRIES: u32 = 20;
 
 settings! {
+    /// Settings of the `weighted_two_choices` policy.
     pub struct WeightedTwoChoicesConfig {
+        /// The settings that all NGINX policies share.
         .. nginx: NginxConfig = NginxConfig::default();
     }
 }
@@ -23,11 +28,11 @@ impl Parameters for WeightedTwoChoicesConfig {
         true
     }
 
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let peers = Peers::new(fleet, self.nginx);
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        let peers = Peers::new(context, self.nginx);
         boxed(WeightedTwoChoices {
             peers,
-            draw: WeightedDraw::new(fleet),
+            draw: WeightedDraw::new(context),
         })
     }
 }
@@ -43,11 +48,11 @@ impl Policy for WeightedTwoChoices {
         let peers = &mut self.peers;
         let mut first = None;
         let mut tries = if candidates.choosable() < 2 {
-            TRIES + 1
+            MAX_TRIES + 1
         } else {
             0
         };
-        while tries <= TRIES {
+        while tries <= MAX_TRIES {
             let server = self.draw.draw(candidates, stream)?;
             if first == Some(server) || !peers.is_fit(candidates, server) {
                 tries += 1;

@@ -1,44 +1,57 @@
-//! Weights of servers, from the configuration or from their load reports.
+//! Server weights for weighted round robin, either configured or derived from load reports.
 //!
-//! Source: gRFC A58 and grpc-go's `weightedroundrobin`; Envoy's `client_side_weighted_round_robin`. Both use ORCA load
-//! reports: `weight = qps / (utilisation + eps / qps * error_utilization_penalty)`, what a server would serve at full
-//! utilisation. Utilisation is the share of busy slots, `qps` counts completed and failed requests, `eps` the latter.
+//! A reported weight is `qps / (utilization + eps / qps * error_utilization_penalty)`, the
+//! throughput that the server would reach at full utilization. `utilization` is the fraction of
+//! busy slots, `qps` is the rate of completed and failed requests, and `eps` is the rate of failed
+//! ones.
 //!
-//! Reports come with each successful response (the default in both systems) or with heartbeats (their out-of-band
-//! reports; gossip does not pass them on). Every `update_period` weights are computed from the changes since the report
-//! used last (ours: real servers choose their own period). A report without a request or without busy time is not
-//! useful. For `blackout_period` after the first useful report, and `expiration_period` after the last, a server counts
-//! as average: the mean with strides, the median with deadlines.
+//! Reports arrive with each successful response, which is the default in gRPC and Envoy, or with
+//! heartbeats, which model their out-of-band reports. Gossip does not forward them. Every
+//! `update_period`, weights are computed from the change since the previously used report; real
+//! servers choose this measurement period themselves.
+//!
+//! A report is *usable* if it shows new requests and new busy time. A server gets an average weight
+//! for `blackout_period` after its first usable report, and again once `expiration_period` has
+//! passed since its last. `static_stride` uses the mean for this, and `edf_weighted_round_robin`
+//! the median.
+//!
+//! Source: gRFC A58, grpc-go's `weightedroundrobin` and Envoy's `client_side_weighted_round_robin`,
+//! which all use ORCA load reports.
 
 use super::members::Members;
 use super::prelude::*;
 use crate::messages::load_signal::Counters;
 
 settings! {
+    /// Settings that say where a weighted round robin policy gets its weights.
     #[derive(Copy)]
     pub struct WeightsConfig {
-        /// Where weights come from: servers.weight, or throughput over utilisation as servers report them.
-        /// reported: weights follow speed, with its age.
+        /// Source of the weights. `configured`: `servers.N.weight`. `reported`: throughput divided
+        /// by utilization, from the servers' load reports.
         "weights" => are_reported: bool = false,
             Words(&[("configured", false), ("reported", true)]);
-        /// With what servers report their counters, for weights = "reported". heartbeats: silent servers are
-        /// heard of too, and news is older.
+        /// How servers send load reports if `weights = "reported"`. `answers`: with each response.
+        /// `heartbeats`: with each heartbeat, which also covers servers without traffic but is less
+        /// fresh.
         "load_reports" => with_heartbeats: bool = false,
             Words(&[("answers", false), ("heartbeats", true)]);
-        /// A reported weight is used so long after the first report. Longer: new servers count as average for
-        /// longer.
+        /// Time after a server's first load report before its reported weight is used. Until then,
+        /// it has an average weight.
         "blackout_period" => blackout_ns: Nanos = 10 * SECOND, TIME;
-        /// A reported weight is used until the last report came longer ago than this. Shorter: silent servers
-        /// count as average sooner.
+        /// Time after a server's last load report at which its reported weight expires. It then has
+        /// an average weight.
         "expiration_period" => expiration_ns: Nanos = 180 * SECOND, POSITIVE_TIME;
-        /// How often reported weights are worked out. Shorter: fresher weights, of fewer requests each.
+        /// Interval at which reported weights are recomputed. A shorter one gives fresher weights
+        /// that are based on fewer requests.
         "update_period" => update_ns: Nanos = SECOND, POSITIVE_TIME;
-        /// What the share of errors counts beside utilisation. 0: a server that fails fast looks fast.
+        /// Factor with which a server's error rate is added to its utilization. With 0, a server
+        /// that fails fast gets a high weight.
         "error_utilization_penalty" => error_penalty: f64 = 1.0, at_least(0.0).to(1e6);
     }
 }
 
 impl WeightsConfig {
+    /// Returns the load signals that these settings require.
     pub(super) fn needs(&self) -> Needs {
         let notes = (self.are_reported && self.with_heartbeats).then_some(Notice::Heartbeats);
         let feedback = self.are_reported && !self.with_heartbeats;
@@ -51,54 +64,58 @@ impl WeightsConfig {
     }
 }
 
+/// The current weights of the servers at one load balancer.
 #[derive(Debug)]
 pub struct Weights {
+    /// Says where the weights come from.
     pub config: WeightsConfig,
+    /// The servers that the load balancer selects from.
     pub members: Members,
-    /// By id; 0: not usable now.
+    /// The weight of each server by ID, or 0 if it has no usable weight.
     by_id: Vec<f64>,
-    reported: Vec<Reported>,
+    reported: Vec<LoadReports>,
     next_update_ns: Nanos,
 }
 
+/// The load reports of one server.
 #[derive(Clone, Debug, Default)]
-struct Reported {
+struct LoadReports {
     /// The report from which the weight was computed.
     used: Counters,
     newest: Counters,
-    /// Arrival of the first useful report, and of the last.
-    useful_ns: Option<(Nanos, Nanos)>,
+    /// When the first and the last usable report arrived.
+    usable_ns: Option<(Nanos, Nanos)>,
     weight: f64,
 }
 
-impl Reported {
+impl LoadReports {
     fn add(&mut self, counters: Counters, at_ns: Nanos) {
         if counters > self.newest {
             self.newest = counters;
-            if self.is_useful() {
-                let (first_ns, _) = self.useful_ns.unwrap_or((at_ns, at_ns));
-                self.useful_ns = Some((first_ns, at_ns));
+            if self.is_usable() {
+                let (first_ns, _) = self.usable_ns.unwrap_or((at_ns, at_ns));
+                self.usable_ns = Some((first_ns, at_ns));
             }
         }
     }
 
-    const fn is_useful(&self) -> bool {
+    const fn is_usable(&self) -> bool {
         let Self { used, newest, .. } = self;
         newest.busy_ns > used.busy_ns
             && (newest.completed > used.completed || newest.failed > used.failed)
     }
 
-    /// 0 if it must not be used.
+    /// Recomputes and returns the weight, or 0 if there is none or it is in blackout or expired.
     fn weight(&mut self, config: &WeightsConfig, at_ns: Nanos) -> f64 {
-        let Some((first_ns, last_ns)) = self.useful_ns else {
+        let Some((first_ns, last_ns)) = self.usable_ns else {
             return 0.0;
         };
-        if self.is_useful() {
+        if self.is_usable() {
             self.weight = weight(&self.used, &self.newest, config.error_penalty);
             self.used = self.newest;
         }
         if at_ns - last_ns >= config.expiration_ns {
-            self.useful_ns = None;
+            self.usable_ns = None;
             return 0.0;
         }
         if at_ns - first_ns < config.blackout_ns {
@@ -109,24 +126,25 @@ impl Reported {
     }
 }
 
-/// Requests per second over utilisation, between two reports.
+/// Returns the request rate divided by the penalized utilization between two reports.
 fn weight(from: &Counters, to: &Counters, error_penalty: f64) -> f64 {
     let failed = f64::from(to.failed - from.failed);
     let requests = f64::from(to.completed - from.completed) + failed;
     let elapsed_ns = (to.at_ns - from.at_ns) as f64;
     let slot_ns = f64::from(to.slots.max(1)) * elapsed_ns;
-    let utilisation = (to.busy_ns - from.busy_ns) as f64 / slot_ns;
+    let utilization = (to.busy_ns - from.busy_ns) as f64 / slot_ns;
     let per_second = requests * 1e9 / elapsed_ns;
-    per_second / (utilisation + failed / requests * error_penalty)
+    per_second / (utilization + failed / requests * error_penalty)
 }
 
 impl Weights {
-    pub fn new(fleet: &Fleet, config: &WeightsConfig) -> Self {
-        let servers = fleet.weights.len();
+    /// Creates the weights. Reported weights start as unknown.
+    pub fn new(context: &Fleet, config: &WeightsConfig) -> Self {
+        let servers = context.weights.len();
         let (by_id, reported) = if config.are_reported {
-            (vec![0.0; servers], vec![Reported::default(); servers])
+            (vec![0.0; servers], vec![LoadReports::default(); servers])
         } else {
-            (fleet.weights.to_vec(), Vec::new())
+            (context.weights.to_vec(), Vec::new())
         };
         let members = Members::default();
         Self {
@@ -138,24 +156,27 @@ impl Weights {
         }
     }
 
-    /// The weight at a position of `members`; 0 if none is usable.
+    /// Returns the weight of the server at `position` in `members`, or 0 if it has no usable
+    /// weight.
     pub fn at(&self, position: u32) -> f64 {
         self.by_id[self.members.server(position) as usize]
     }
 
-    pub fn on_note(&mut self, note: &SignalMessage, at_ns: Nanos) {
-        if let Some(reported) = self.reported.get_mut(note.server as usize) {
-            reported.add(note.counters, at_ns);
+    /// Records the load report in a signal. Does nothing if weights are configured.
+    pub fn on_note(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+        if let Some(reported) = self.reported.get_mut(signal.server as usize) {
+            reported.add(signal.counters, at_ns);
         }
     }
 
-    /// Updates the list of servers, and reported weights when it is time; true if something may have changed.
+    /// Refreshes the list of servers, and the reported weights if an update is due. Returns whether
+    /// anything may have changed.
     #[inline]
     pub fn update(&mut self, candidates: &Candidates<'_>) -> bool {
-        let are_new = self.members.has_changed(candidates);
-        let is_time =
-            self.config.are_reported && (are_new || candidates.at_ns() >= self.next_update_ns);
-        if is_time {
+        let members_changed = self.members.has_changed(candidates);
+        let is_due =
+            self.config.are_reported && (members_changed || candidates.at_ns() >= self.next_update_ns);
+        if is_due {
             let at_ns = candidates.at_ns();
             self.next_update_ns = at_ns + self.config.update_ns;
             for server in candidates.servers() {
@@ -163,10 +184,10 @@ impl Weights {
                 self.by_id[server] = self.reported[server].weight(&self.config, at_ns);
             }
         }
-        are_new || is_time
+        members_changed || is_due
     }
 
-    /// Gives servers without a usable weight the median of the others, or all of them the same.
+    /// Gives each server without a usable weight the median of the others, or 1 if none has one.
     pub fn fill_with_median(&mut self) {
         let Self { members, by_id, .. } = self;
         let all = members.iter().map(|server| by_id[server as usize]);
@@ -190,7 +211,7 @@ mod tests {
             are_reported: true,
             ..WeightsConfig::default()
         };
-        let reported = vec![Reported::default(); by_id.len()];
+        let reported = vec![LoadReports::default(); by_id.len()];
         Weights {
             config,
             members: Members::default(),
@@ -200,7 +221,7 @@ mod tests {
         }
     }
 
-    /// Of a server with two slots.
+    /// Returns the counters of a server with two slots. Times are in seconds.
     fn counters(second: u64, completed: u32, failed: u32, busy: u64) -> Counters {
         let (at_ns, busy_ns) = (second * SECOND, busy * SECOND);
         Counters {
@@ -216,9 +237,9 @@ mod tests {
     fn a_reported_weight_has_a_blackout_and_expires() {
         let view = view(1, 6);
         let mut weights = weights(vec![0.0]);
-        // Arrival of a report [s], its counters, and the weights used at some seconds.
+        // Each row: when a report arrives, its counters, and pairs of second and expected weight.
         for (second, counters, expected) in [
-            (5, counters(5, 0, 0, 1), &[(16, 0.0)][..]), // Without a request: not useful.
+            (5, counters(5, 0, 0, 1), &[(16, 0.0)][..]), // Not usable: it has no requests.
             // 40 requests took 2 s of busy time: 20 per second and slot, two slots.
             (20, counters(20, 40, 0, 2), &[(29, 0.0), (30, 40.0)]),
             (31, counters(15, 39, 0, 1), &[(31, 40.0)]), // Late: ignored.

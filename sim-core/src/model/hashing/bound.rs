@@ -1,147 +1,155 @@
-//! Bounded load: no server gets more than `hash_balance_factor` per cent of its share of what a node
-//! has in flight; keys of a full server go to others.
+//! Consistent hashing with bounded loads: limits each server to `hash_balance_factor` percent of
+//! its fair share of one load balancer's in-flight requests. Requests for a full server go to
+//! others.
 //!
-//! Mirrokni, Thorup, Zadimoghaddam, "Consistent hashing with bounded loads", 2016. With `total` requests
-//! of the node in flight, the one that arrives comes on top: `slots = ceil((total + 1) * factor)` are
-//! shared out by weight among the servers that may be used. Two systems do that differently:
+//! With `n` requests in flight, `slots = ceil((n + 1) * factor)` are divided by weight among the
+//! usable servers, and each gets at least one. The two implementations differ in the details:
 //!
-//! | | slots of a server, at least 1 | has room while | otherwise |
-//! |---|---|---|---|
-//! | `HAProxy` (`next`) | rounded so that all together are `slots` | in flight < slots | the next server on the ring |
-//! | Envoy (`jump`) | its share, rounded up | in flight <= slots | a random order that the key decides; the least overloaded if no server has room |
+//! * HAProxy (`next`) rounds the shares so that they sum to `slots`. A server has room while
+//!   `in_flight < share`. Overflow goes to the next server on the ring, and some server always has
+//!   room.
+//! * Envoy (`jump`) rounds each share up. A server has room while `in_flight <= share`. Overflow
+//!   tries the servers in a pseudo-random order that depends on the key. If none has room, the
+//!   least overloaded one is used.
 //!
-//! With `next` there is always a server with room. The node counts its own requests in flight, as both
-//! systems do. O(1) if the first server has room, otherwise O(servers looked at); O(servers) after one has become
-//! usable or unusable.
+//! Cost: O(1) if the first server has room, and otherwise O(servers tried). The first overflow
+//! after a change of the usable servers costs O(servers). Source: Mirrokni, Thorup and
+//! Zadimoghaddam, "Consistent hashing with bounded loads", 2016.
 
 use std::sync::Arc;
 
 use crate::base::rng::{SeedableRng, Stream, below};
 
-/// Which server gets the key of a full one.
+/// Where a request goes if its server is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
-    /// The next one on the way that the hash gives: `HAProxy`, and the paper.
+    /// To the next server in hash order, as in HAProxy and the paper.
     Next,
-    /// Servers in a random order that the key decides: Envoy.
+    /// To a server in a pseudo-random order that depends on the key, as in Envoy.
     Jump,
 }
 
+/// The state of the load bound at one load balancer.
 #[derive(Clone, Debug)]
 pub struct Bound {
-    /// Per cent, above 100.
+    /// The `hash_balance_factor` in percent, at least 100.
     factor: u32,
     overflow: Overflow,
-    /// By server, and their sum.
+    /// The weight of each server.
     weights: Arc<[f64]>,
-    weight_of_all: f64,
-    /// The node's requests in flight, at all servers.
-    total: u64,
-    /// By server: whether it may be used.
+    total_weight: f64,
+    /// The load balancer's in-flight requests to all servers.
+    in_flight: u64,
+    /// Whether each server may be used.
     usable: Vec<bool>,
-    /// By server: the weight of all usable ones before it. Empty after a change of `usable`.
-    before: Vec<f64>,
-    /// Weight of the usable servers.
-    weight: f64,
-    /// Of the usable servers, while one is sought.
+    /// For each server, the total weight of the usable servers with lower IDs. It is cleared when
+    /// `usable` changes.
+    weight_before: Vec<f64>,
+    /// Total weight of the usable servers. It is valid while `weight_before` is not empty.
+    usable_weight: f64,
+    /// Scratch space for shuffling the usable servers.
     order: Vec<u32>,
 }
 
 impl Bound {
-    /// No server is usable.
+    /// Creates a bound with no usable servers and no requests in flight.
     pub fn new(factor: u32, overflow: Overflow, weights: &Arc<[f64]>) -> Self {
         Self {
             factor,
             overflow,
             weights: Arc::clone(weights),
-            weight_of_all: weights.iter().sum(),
-            total: 0,
+            total_weight: weights.iter().sum(),
+            in_flight: 0,
             usable: vec![false; weights.len()],
-            before: Vec::new(),
-            weight: 0.0,
+            weight_before: Vec::new(),
+            usable_weight: 0.0,
             order: Vec::new(),
         }
     }
 
+    /// Counts a request that was sent.
     pub const fn send(&mut self) {
-        self.total += 1;
+        self.in_flight += 1;
     }
 
+    /// Counts a request that has ended.
     pub const fn end(&mut self) {
-        self.total -= 1;
+        self.in_flight -= 1;
     }
 
-    /// Says whether a server may be used; returns whether that is new.
+    /// Marks a server as usable or not. Returns whether that was a change.
     pub fn set(&mut self, server: u32, is_usable: bool) -> bool {
-        let is_new = std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
-        if is_new {
-            self.before.clear();
+        let has_changed = std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
+        if has_changed {
+            self.weight_before.clear();
         }
-        is_new
+        has_changed
     }
 
-    /// To share out among the usable servers.
+    /// Returns the number of slots to divide among the usable servers.
     const fn slots(&self) -> f64 {
-        ((self.total + 1) * self.factor as u64).div_ceil(100) as f64
+        ((self.in_flight + 1) * self.factor as u64).div_ceil(100) as f64
     }
 
-    /// Whether a server with so many of the node's requests in flight would have room with the fewest slots that it can
-    /// have: if all servers were usable.
-    pub fn has_room(&self, server: u32, own: u32) -> bool {
-        let own = f64::from(own);
-        let fewest = self.slots() * self.weights[server as usize] / self.weight_of_all;
+    /// A quick, conservative test: returns whether a server with `in_flight` requests has room even
+    /// if all servers are usable, which gives it the fewest slots.
+    pub fn has_room(&self, server: u32, in_flight: u32) -> bool {
+        let in_flight = f64::from(in_flight);
+        let fewest = self.slots() * self.weights[server as usize] / self.total_weight;
         match self.overflow {
-            Overflow::Next => own < fewest.floor().max(1.0),
-            Overflow::Jump => own <= fewest.ceil().max(1.0),
+            Overflow::Next => in_flight < fewest.floor().max(1.0),
+            Overflow::Jump => in_flight <= fewest.ceil().max(1.0),
         }
     }
 
-    /// The server for a key that points to `first`, which may be full. `way`: the servers from there on, in the order of
-    /// the hash, usable or not. `own`: the node's requests in flight at a server.
+    /// Returns the server for a key that hashes to `first`, which may be full.
+    ///
+    /// `sequence` yields the servers in hash order, usable or not. `in_flight` returns the load
+    /// balancer's in-flight requests to a server.
     pub fn settle(
         &mut self,
         hash: u64,
         first: u32,
-        mut way: impl Iterator<Item = u32>,
-        own: impl Fn(u32) -> u32,
+        mut sequence: impl Iterator<Item = u32>,
+        in_flight: impl Fn(u32) -> u32,
     ) -> u32 {
         let (slots, weights) = (self.slots(), &self.weights);
-        if self.before.is_empty() {
-            self.weight = 0.0;
-            for (&is_usable, weight) in self.usable.iter().zip(&**weights) {
-                self.before.push(self.weight);
-                self.weight += if is_usable { *weight } else { 0.0 };
-            }
+        if self.weight_before.is_empty() {
+        self.usable_weight = 0.0;
+        for (&is_usable, weight) in self.usable.iter().zip(&**weights) {
+        self.weight_before.push(self.usable_weight);
+        self.usable_weight += if is_usable { *weight } else { 0.0 };
         }
-        let total = self.weight;
+        }
+        let total = self.usable_weight;
         match self.overflow {
             Overflow::Next => {
                 let upto = |weight: f64| (weight * slots / total) as u64;
                 let has_room = |server: u32| {
-                    let (place, own) = (server as usize, u64::from(own(server)));
-                    let before = self.before[place];
-                    let slots = (upto(before + weights[place]) - upto(before)).max(1);
-                    self.usable[place] && own < slots
+                    let (index, in_flight) = (server as usize, u64::from(in_flight(server)));
+                    let before = self.weight_before[index];
+                    let slots = (upto(before + weights[index]) - upto(before)).max(1);
+                    self.usable[index] && in_flight < slots
                 };
-                way.find(|&server| has_room(server)).unwrap_or(first)
+                sequence.find(|&server| has_room(server)).unwrap_or(first)
             }
             Overflow::Jump => {
                 let overload = |server: u32| {
                     let share = slots * weights[server as usize] / total;
-                    f64::from(own(server)) / share.ceil().max(1.0)
+                    f64::from(in_flight(server)) / share.ceil().max(1.0)
                 };
                 let mut best = (overload(first), first);
                 let mut order = Stream::seed_from_u64(hash);
                 let usable = (0..).zip(&self.usable).filter(|(_, is_usable)| **is_usable);
                 self.order.clear();
                 self.order.extend(usable.map(|(server, _)| server));
-                let mut left = self.order.len();
-                // The beginning of a shuffle that is carried on only as far as needed.
-                while best.0 > 1.0 && left > 0 {
-                    let drawn = below(&mut order, left as u32) as usize;
-                    left -= 1;
-                    self.order.swap(drawn, left);
-                    let server = self.order[left];
+                let mut remaining = self.order.len();
+                // A Fisher-Yates shuffle that stops as soon as a server has room.
+                while best.0 > 1.0 && remaining > 0 {
+                    let drawn = below(&mut order, remaining as u32) as usize;
+                    remaining -= 1;
+                    self.order.swap(drawn, remaining);
+                    let server = self.order[remaining];
                     let overload = overload(server);
                     if overload < best.0 {
                         best = (overload, server);
@@ -157,61 +165,61 @@ impl Bound {
 mod tests {
     use crate::model::hashing::bound::*;
 
-    /// Sends requests with one key until none is left, and returns what every server has.
+    /// Sends `requests` requests with one key, and returns how many each server received.
     fn fill(factor: u32, overflow: Overflow, weights: &[f64], requests: u32, key: u64) -> Vec<u32> {
         let mut bound = Bound::new(factor, overflow, &weights.into());
-        let mut own = vec![0_u32; weights.len()];
+        let mut in_flight = vec![0_u32; weights.len()];
         let servers = weights.len() as u32;
         (0..servers).for_each(|server| assert!(bound.set(server, true)));
         for _ in 0..requests {
             let first = key as u32 % servers;
-            let way = (0..servers).map(|step| (first + step) % servers);
-            let has_room = bound.has_room(first, own[first as usize]);
-            let server = bound.settle(key, first, way, |server| own[server as usize]);
+            let sequence = (0..servers).map(|step| (first + step) % servers);
+            let has_room = bound.has_room(first, in_flight[first as usize]);
+            let server = bound.settle(key, first, sequence, |server| in_flight[server as usize]);
             assert!(
                 !has_room || server == first,
                 "{first} has room, and {server} is selected"
             );
             bound.send();
-            own[server as usize] += 1;
+            in_flight[server as usize] += 1;
         }
-        own
+        in_flight
     }
 
     #[test]
     fn no_server_gets_more_than_its_share_of_the_slots() {
-        // ceil(80 * 1.25) = 100 slots: 12 or 13 each. The next in line are full before others get any.
-        let own = fill(125, Overflow::Next, &[1.0; 8], 80, 2);
-        assert!(own.iter().all(|&own| own <= 13), "{own:?}");
-        assert!(own[2] >= 12 && own[3] >= 12 && own[1] < 12, "{own:?}");
-        // ceil(40 * 1.5) / 4 = 15 slots. Envoy lets a server that has no more than that take one.
-        let own = fill(150, Overflow::Jump, &[1.0; 4], 40, 1);
-        assert!(own[1] == 16 && own.iter().all(|&own| own <= 16), "{own:?}");
-        // With a factor so close to 100 that there is no slack, all slots are used.
+        // There are ceil(80 * 1.25) = 100 slots, 12 or 13 per server. Servers fill up in order.
+        let in_flight = fill(125, Overflow::Next, &[1.0; 8], 80, 2);
+        assert!(in_flight.iter().all(|&in_flight| in_flight <= 13), "{in_flight:?}");
+        assert!(in_flight[2] >= 12 && in_flight[3] >= 12 && in_flight[1] < 12, "{in_flight:?}");
+        // The share is ceil(40 * 1.5) / 4 = 15. Envoy still admits a request at exactly 15.
+        let in_flight = fill(150, Overflow::Jump, &[1.0; 4], 40, 1);
+        assert!(in_flight[1] == 16 && in_flight.iter().all(|&in_flight| in_flight <= 16), "{in_flight:?}");
+        // A factor close to 100 leaves no slack, so the load follows the weights.
         let weights = [3.0, 1.0, 4.0, 1.0, 5.0, 9.0, 2.0, 6.0];
-        for (own, weight) in fill(101, Overflow::Next, &weights, 310, 5)
+        for (in_flight, weight) in fill(101, Overflow::Next, &weights, 310, 5)
             .iter()
             .zip(weights)
         {
             assert!(
-                (f64::from(*own) - 10.0 * weight).abs() <= 4.0,
-                "{own} for {weight}"
+                (f64::from(*in_flight) - 10.0 * weight).abs() <= 4.0,
+                "{in_flight} for {weight}"
             );
         }
     }
 
-    /// A server out of use counts for nothing: its share goes to the others.
+    /// The share of an unusable server goes to the others.
     #[test]
-    fn servers_out_of_use_have_no_slots() {
+    fn unusable_servers_have_no_slots() {
         let mut bound = Bound::new(200, Overflow::Next, &[1.0; 3].into());
         (0..8).for_each(|_| bound.send());
-        let own = |server: u32| if server == 0 { 8 } else { 0 };
-        // 18 slots: 6 each of three servers, 9 each of two.
+        let in_flight = |server: u32| if server == 0 { 8 } else { 0 };
+        // There are 18 slots: 6 each for three servers, or 9 each for two.
         for (usable, expected) in [([true; 3], 1), ([true, false, true], 0)] {
             (0..)
                 .zip(usable)
                 .for_each(|(server, is_usable)| _ = bound.set(server, is_usable));
-            assert_eq!(bound.settle(0, 0, 0..3, own), expected);
+            assert_eq!(bound.settle(0, 0, 0..3, in_flight), expected);
         }
     }
 }

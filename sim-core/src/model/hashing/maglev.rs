@@ -1,97 +1,104 @@
-//! Maglev's table: servers take turns to take the next free place of their own permutation of the
-//! places, until all places are taken; a key goes to the server of the place it hashes to.
+//! The Maglev lookup table. A key goes to the server in the entry that it hashes to.
 //!
-//! Eisenbud and others, "Maglev", 2016, listing 1; weights as in Envoy: in round `r` a server of weight
-//! `w` takes its turn if `r * w` has reached its target, which rises by the largest weight with each
-//! turn; so the heaviest takes every turn and one of half its weight every second. O(1) to find a place,
-//! O(places log places) to build the table on average. Of 4 bytes a place.
+//! Each server has its own permutation of the entries. The servers take turns claiming the next
+//! free entry of their permutations until the table is full. Weights work as in Envoy: in round
+//! `r`, a server of weight `w` takes a turn if `r * w` has reached its target, which then rises by
+//! the largest weight. The heaviest server thus claims an entry in every round, and one of half its
+//! weight in every second round.
+//!
+//! A lookup is O(1). Building takes O(n log n) on average for n entries of 4 bytes each. Source:
+//! Eisenbud et al., "Maglev", 2016, listing 1.
 
 use super::{Hasher, Spread};
 use crate::base::rng::mix;
 
+/// A Maglev lookup table.
 #[derive(Clone, Debug)]
 pub struct Maglev {
-    /// The server at each place.
-    places: Vec<u32>,
+    /// The server in each entry.
+    entries: Vec<u32>,
 }
 
-/// Hashes of a key before all places are tried in turn: one key in a thousand needs more if nine in
-/// ten servers are out of use.
-const HASHES: u64 = 64;
+/// Number of hashes of a key after which all entries are tried in order. If 90% of the servers are
+/// unusable, about one key in a thousand needs more.
+const MAX_REHASHES: u64 = 64;
 
+/// Marks an entry that no server has claimed yet.
 const FREE: u32 = u32::MAX;
 
-/// A server while the table is built.
-struct Turn {
+/// The state of one server while the table is built.
+struct FillState {
     server: u32,
     weight: f64,
     target: f64,
-    /// The next place of its permutation, and the step to the one after.
-    place: u64,
+    /// The next entry of the server's permutation.
+    entry: u64,
+    /// The step between entries of the permutation.
     skip: u64,
 }
 
 impl Maglev {
-    /// The table with `size` places, a prime number, of servers with these weights, all above 0.
+    /// Builds a table for servers with these positive weights. `size` must be prime.
     pub fn new(weights: &[f64], size: u32, hasher: &Hasher) -> Self {
         let size = u64::from(size);
         let heaviest = weights.iter().copied().fold(0.0, f64::max);
-        let mut turns: Vec<Turn> = (0..)
+        let mut states: Vec<FillState> = (0..)
             .zip(weights)
-            .map(|(server, &weight)| Turn {
+            .map(|(server, &weight)| FillState {
                 server,
                 weight,
                 target: 0.0,
-                place: hasher.server(server, 0) % size,
+                entry: hasher.server(server, 0) % size,
                 skip: hasher.server(server, 1) % (size - 1).max(1) + 1,
             })
             .collect();
-        let mut places = vec![FREE; size as usize];
-        let mut left = places.len();
+        let mut entries = vec![FREE; size as usize];
+        let mut remaining = entries.len();
         let mut round = 0.0;
-        while left > 0 {
+        while remaining > 0 {
             round += 1.0;
-            for turn in &mut turns {
-                if left == 0 {
+            for state in &mut states {
+                if remaining == 0 {
                     break;
                 }
-                if round * turn.weight < turn.target {
+                if round * state.weight < state.target {
                     continue;
                 }
-                turn.target += heaviest;
-                while places[turn.place as usize] != FREE {
-                    turn.place = (turn.place + turn.skip) % size;
+                state.target += heaviest;
+                while entries[state.entry as usize] != FREE {
+                    state.entry = (state.entry + state.skip) % size;
                 }
-                places[turn.place as usize] = turn.server;
-                left -= 1;
+                entries[state.entry as usize] = state.server;
+                remaining -= 1;
             }
         }
-        Self { places }
+        Self { entries }
     }
 }
 
 impl Spread for Maglev {
-    /// The server a hash points to, then those it points to when it is hashed again, as Envoy does for
-    /// retries; after `HASHES` of them all places in turn. Not the next place: permutations are
-    /// arithmetic progressions, so one server may follow another far more often than a third one.
+    /// Yields the server for `hash`, then those for rehashed values, as Envoy does for retries, and
+    /// finally all entries in order. Moving to the adjacent entry instead would be biased: the
+    /// permutations are arithmetic progressions, so one server can follow another
+    /// disproportionately often.
     #[inline]
     fn way(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
-        let size = self.places.len() as u64;
-        let at = move |hash: u64| self.places[(hash % size) as usize];
-        let again = (1..HASHES).map(move |number| at(mix(hash ^ number)));
+        let size = self.entries.len() as u64;
+        let at = move |hash: u64| self.entries[(hash % size) as usize];
+        let again = (1..MAX_REHASHES).map(move |number| at(mix(hash ^ number)));
         std::iter::once(hash)
             .map(at)
             .chain(again)
-            .chain(self.places.iter().copied())
+            .chain(self.entries.iter().copied())
     }
 }
 
-/// Whether a number is prime: by trial division, up to a square root of 65 536.
+/// Returns whether `number` is prime, by trial division.
 pub fn is_prime(number: u32) -> bool {
     number >= 2 && (2..=number.isqrt()).all(|divisor| !number.is_multiple_of(divisor))
 }
 
-/// The smallest prime number from `number` on, if it fits.
+/// Returns the smallest prime that is at least `number`, or `None` if it does not fit into a `u32`.
 pub fn next_prime(number: u32) -> Option<u32> {
     (number..=u32::MAX).find(|&candidate| is_prime(candidate))
 }
@@ -103,14 +110,13 @@ mod tests {
     fn counts(table: &Maglev, servers: usize) -> Vec<u32> {
         let mut counts = vec![0; servers];
         table
-            .places
+            .entries
             .iter()
             .for_each(|&server| counts[server as usize] += 1);
         counts
     }
 
-    /// Published: Envoy's documentation of the 65 537 places of two servers with weights 1 and 2, and
-    /// its test with 17 places.
+    /// The expected counts come from Envoy's documentation (65,537 entries) and its tests (17).
     #[test]
     fn weights_one_and_two_split_the_table_as_published() {
         for salt in 0..5 {
@@ -121,14 +127,14 @@ mod tests {
         }
     }
 
-    /// Paper: with equal weights no server has more than one place more than another.
+    /// The paper states this property.
     #[test]
-    fn equal_weights_share_to_within_one_place() {
+    fn equal_weights_differ_by_at_most_one_entry() {
         for (servers, size) in [(1, 2), (3, 3), (7, 65_537), (1_000, 65_537), (5, 251)] {
             let table = Maglev::new(&vec![1.0; servers], size, &Hasher::new(9));
             let counts = counts(&table, servers);
-            let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
-            assert!(most - least <= 1, "{servers} in {size}: {least} to {most}");
+            let (min, max) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+            assert!(max - min <= 1, "{servers} in {size}: {min} to {max}");
         }
     }
 

@@ -1,12 +1,12 @@
-//! Tables that spread keys over servers: the ring, Maglev's table, and the highest random weight.
+//! Consistent hashing tables that map request keys to servers: a hash ring and a Maglev table.
 //!
-//! A run has one table for all its servers, those that faults add included. A server that may not be
-//! used (down, draining, not yet there, outside the node's subset) is skipped. So if a server fails, its
-//! keys and no others move, to servers that the hash selects as if at random; they move back when it
-//! returns.
+//! A run has one table for all of its servers, including those that faults add later. A server that
+//! cannot be used (down, draining, not yet added or outside the subset) is skipped. When a server
+//! fails, only its keys move, spread pseudo-randomly over the other servers, and they move back
+//! when it recovers.
 //!
-//! The positions of servers in a table follow from the seed and the replication: all policies of a
-//! scenario have the same, and chance averages out over replications.
+//! The positions of the servers depend on the seed and the replication. All policies of a scenario
+//! therefore see the same positions, and their effect averages out over replications.
 
 pub mod bound;
 pub mod maglev;
@@ -20,42 +20,46 @@ use crate::base::rng::mix;
 pub use maglev::Maglev;
 pub use ring::Ring;
 
-/// The table of a run, built by the first node that needs it. A run has one policy, so one kind of table.
+/// The lookup table of a run, built by the first load balancer that needs it and shared by all.
 #[derive(Clone, Debug, Default)]
 pub struct SharedTable(Arc<OnceLock<Arc<dyn Any + Send + Sync>>>);
 
 impl SharedTable {
+    /// Returns the table, calling `build` if it does not exist yet. Every call must use the same
+    /// type `T`, which holds because a run has one policy.
     pub fn get<T: Send + Sync + 'static>(&self, build: impl FnOnce() -> T) -> Arc<T> {
         let table = self.0.get_or_init(|| Arc::new(build()));
         Arc::clone(table).downcast().expect("a run has one policy")
     }
 }
 
-/// A table that gives every hash a way through the servers.
+/// A table that maps each hash to a sequence of servers.
 pub trait Spread {
-    /// The servers a hash leads to, one after the other: all that have a place, any number of times.
+    /// Returns the servers to try for `hash`, in order. Every server in the table appears at least
+    /// once, and may repeat.
     fn way(&self, hash: u64) -> impl Iterator<Item = u32> + '_;
 }
 
-/// Hashes of one run: another salt gives other ones.
+/// The salted hash functions of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Hasher(u64);
 
 impl Hasher {
+    /// Creates hash functions that differ for each `salt`.
     pub const fn new(salt: u64) -> Self {
         Self(mix(salt))
     }
 
-    /// Where a key points to.
+    /// Returns the hash of a request key.
     #[inline]
     pub const fn key(&self, key: u64) -> u64 {
         mix(mix(key) ^ self.0)
     }
 
-    /// The `number`-th hash of a server.
+    /// Returns the hash with index `number` of a server.
     #[inline]
     pub const fn server(&self, server: u32, number: u64) -> u64 {
-        // Apart from keys: no key may point at a server's place for sure.
+        // This differs from `key`, so that no key always hashes exactly onto a server's point.
         mix(mix(((server as u64) << 32) ^ !self.0) ^ number)
     }
 }
@@ -64,9 +68,9 @@ impl Hasher {
 mod tests {
     use crate::model::hashing::*;
 
-    /// Goal: if a server fails, its keys move and no others, about evenly to all others.
+    /// Asserts that when a server fails, only its keys move, and about evenly to all others.
     fn only_its_keys_move(table: &impl Spread, hasher: Hasher) {
-        let mut heirs = [0_u32; 10];
+        let mut moved_keys = [0_u32; 10];
         for key in 0..90_000 {
             let hash = hasher.key(key);
             let before = table.way(hash).next().unwrap();
@@ -75,15 +79,15 @@ mod tests {
                 before == 7 || after == before,
                 "key {key} moved from {before} to {after}"
             );
-            heirs[after as usize] += u32::from(before == 7);
+            moved_keys[after as usize] += u32::from(before == 7);
         }
-        assert_eq!(heirs[7], 0);
-        // About 1000 each of 9000.
+        assert_eq!(moved_keys[7], 0);
+        // About 9,000 keys move, so about 1,000 to each server.
         let even = |keys: &u32| (800..1_200).contains(keys);
         assert_eq!(
-            heirs.iter().filter(|keys| even(keys)).count(),
+            moved_keys.iter().filter(|keys| even(keys)).count(),
             9,
-            "{heirs:?}"
+            "{moved_keys:?}"
         );
     }
 

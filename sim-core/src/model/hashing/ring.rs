@@ -1,24 +1,26 @@
-//! The ring: every server has points on a circle of hashes, in proportion to its weight; a key goes to
-//! the server of the first point at or after its own hash.
+//! The hash ring. Each server has points on a circle of hashes, in proportion to its weight, and a
+//! key goes to the server of the first point at or after its hash.
 //!
-//! Karger and others 1997; laid out as Envoy's `ring_hash` does. Points are such that the lightest
-//! server has a whole number of them and all together are at least `minimum`, unless that is more than
-//! `maximum`: `scale = min(ceil(w_min * minimum) / w_min, maximum)` with weights that sum to 1, and
-//! server after server gets points until `scale` times the weights so far is reached. O(log points) to
-//! find a place. Of 12 bytes a point.
+//! The layout follows Envoy's `ring_hash`. The lightest server gets a whole number of points, and
+//! the total is at least `minimum` but at most `maximum`. With weights normalized to sum to 1,
+//! `scale = min(ceil(w_min * minimum) / w_min, maximum)`. Each server in turn gets points until the
+//! total reaches `scale` times the cumulative weight.
+//!
+//! A lookup is O(log points), and a point takes 12 bytes. Source: Karger et al. 1997.
 
 use super::{Hasher, Spread};
 
+/// A consistent hashing ring.
 #[derive(Clone, Debug)]
 pub struct Ring {
-    /// Hashes, ascending.
+    /// The hashes of the points, in ascending order.
     points: Vec<u64>,
-    /// Whose point it is.
+    /// The server that owns each point.
     servers: Vec<u32>,
 }
 
 impl Ring {
-    /// The ring of servers with these weights, all above 0.
+    /// Builds a ring of `minimum` to `maximum` points for servers with these positive weights.
     pub fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: &Hasher) -> Self {
         let total: f64 = weights.iter().sum();
         let lightest = weights.iter().copied().fold(f64::INFINITY, f64::min) / total;
@@ -28,7 +30,7 @@ impl Ring {
         for (server, weight) in (0..).zip(weights) {
             reached += scale * (weight / total);
             for number in 0.. {
-                // Sums of shares that are whole on paper may be a rounding below.
+                // Allow for rounding errors in sums that are mathematically whole numbers.
                 if points.len() as f64 >= reached - 1e-6 {
                     break;
                 }
@@ -42,7 +44,7 @@ impl Ring {
 }
 
 impl Spread for Ring {
-    /// Once around; a server comes as often as it has points.
+    /// Goes once around the ring, yielding each server once per point.
     #[inline]
     fn way(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
         let start = self.points.partition_point(|&point| point < hash);
@@ -55,19 +57,19 @@ impl Spread for Ring {
 mod tests {
     use crate::model::hashing::ring::*;
 
-    /// The ring without tricks: all points in a list, the nearest one at or after a hash by looking
-    /// at all of them.
-    fn by_scan(points: &[(u64, u32)], hash: u64, out: &[u32]) -> Option<u32> {
+    /// The reference lookup: scans all points for the nearest one at or after `hash`, skipping the
+    /// `excluded` servers.
+    fn by_scan(points: &[(u64, u32)], hash: u64, excluded: &[u32]) -> Option<u32> {
         let distance = |point: u64| point.wrapping_sub(hash);
         points
             .iter()
-            .filter(|(_, server)| !out.contains(server))
+            .filter(|(_, server)| !excluded.contains(server))
             .min_by_key(|(point, server)| (distance(*point), *server))
             .map(|&(_, server)| server)
     }
 
     #[test]
-    fn a_key_goes_to_the_next_point_of_a_server_that_is_there() {
+    fn a_key_goes_to_the_next_point_of_a_usable_server() {
         let hasher = Hasher::new(3);
         let ring = Ring::new(&[1.0, 2.0, 1.5, 0.5, 1.0], 64, 1_000, &hasher);
         let points: Vec<_> = ring
@@ -79,20 +81,20 @@ mod tests {
         assert!(ring.points.is_sorted());
         for key in 0..2_000 {
             let hash = hasher.key(key);
-            for out in [&[][..], &[1], &[0, 2, 4]] {
-                let chosen = ring.way(hash).find(|server| !out.contains(server));
+            for excluded in [&[][..], &[1], &[0, 2, 4]] {
+                let chosen = ring.way(hash).find(|server| !excluded.contains(server));
                 assert_eq!(
                     chosen,
-                    by_scan(&points, hash, out),
-                    "key {key} without {out:?}"
+                    by_scan(&points, hash, excluded),
+                    "key {key} without {excluded:?}"
                 );
             }
             assert_eq!(ring.way(hash).count(), ring.points.len());
         }
     }
 
-    /// Envoy's sizes: the lightest server gets a whole number of points, at least `minimum` in all,
-    /// at most `maximum`.
+    /// Checks Envoy's sizing rule: a whole number of points for the lightest server, and a total
+    /// between `minimum` and `maximum`.
     #[test]
     fn points_follow_weights_and_bounds() {
         let hasher = Hasher::new(1);

@@ -8,7 +8,8 @@ use crate::policy::view::ServerState;
 
 /// A reported excess load drains at the service rate: this many requests per slot and service time.
 const DRAIN_RATE: f32 = 1.0;
-/// Reported spare room fills faster, because the server wins most comparisons at every node.
+/// Reported spare capacity fills at this rate. It is higher than [`DRAIN_RATE`] because the server
+/// wins most comparisons at every node.
 const FILL_RATE: f32 = 3.0;
 
 /// Reported latencies are averaged over this many typical service times.
@@ -24,11 +25,12 @@ const MAX_SLOWDOWN: f32 = 32.0;
 
 /// Weight of one response in the node's mean response time of a server.
 const RESPONSE_WEIGHT: f32 = 1.0 / 16.0;
-/// This share of that mean overrules a lower reported latency. The rest allows for its noise.
+/// A reported latency is raised to at least this fraction of the measured mean. The margin allows
+/// for noise in the measurement.
 const MEASURED_SHARE: f32 = 0.7;
 /// One response counts as at most this many service times.
 const MAX_RESPONSE_TIME: f32 = 6.0;
-/// After this many service times the last response counts half.
+/// After this many service times, the lateness of the last response has half its weight.
 const LATENESS_HALF_LIFE: f32 = 5.0;
 
 /// Weight of one response in the failure rate of a server. After two failures in a row an idle
@@ -53,12 +55,13 @@ const FLEET_SAMPLES: f32 = 64.0;
 const MAX_LOAD_STEP: f32 = 2.0;
 /// Weight of the typical server. Servers up to twice as large or fast are drawn in proportion.
 const TYPICAL_WEIGHT: f32 = 0.5;
-/// Every server is still compared now and then, so that its recovery is noticed.
+/// Lowest draw weight. It keeps every server compared occasionally, so that recovery is noticed.
 const MIN_WEIGHT: f32 = 0.02;
 
 /// The load of a server according to the view.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
+    /// The server's capacity, at least 1.
     pub slots: f32,
     /// In-flight requests of this node per slot. Always exact.
     pub local: f32,
@@ -67,6 +70,7 @@ pub struct Load {
 }
 
 impl Load {
+    /// Converts a server's known state to per-slot loads.
     pub fn of(state: &ServerState) -> Self {
         let slots = f32::from(state.capacity.max(1));
         Self {
@@ -77,14 +81,16 @@ impl Load {
     }
 }
 
+/// A node's estimates of one server.
 #[derive(Clone, Debug)]
 pub struct ServerEstimate {
-    /// Chance that a draw of this server is accepted.
+    /// Probability that a draw of this server is accepted.
     pub weight: f32,
     /// Mean service time according to heartbeats; 0 before the first.
     reported_ns: f32,
+    /// Number of heartbeats in `reported_ns`.
     reports: f32,
-    /// When the last heartbeat in that mean was sent [quanta].
+    /// When the last heartbeat in `reported_ns` was sent, in quanta.
     report_quantum: u32,
     /// Mean of the node's response times; 0 before the first.
     measured_ns: f32,
@@ -127,8 +133,8 @@ impl ServerEstimate {
         if state.sent_quantum <= self.report_quantum || !is_valid {
             return;
         }
-        // Waiting time is taken out. Otherwise all nodes would take a queue for slowness, leave the
-        // server together and return together.
+        // Remove the queueing delay. Otherwise all nodes would mistake a queue for slowness, leave
+        // the server together and return together.
         let service_ns = state.latency_ns / greater(load.local + load.remote, 1.0);
         let service_ns = lesser(service_ns, MAX_SLOWDOWN * fleet.service_ns);
         let gap_ns = to_f32(Nanos::from(state.sent_quantum - self.report_quantum) * quantum_ns);
@@ -139,8 +145,8 @@ impl ServerEstimate {
         self.reported_ns += weight * (service_ns - self.reported_ns);
     }
 
-    /// The estimated service time. `None` before the first heartbeat or response, and while the
-    /// server is failing and looks fast.
+    /// Returns the estimated service time, or `None` before the first heartbeat or response and
+    /// while the server is failing and looks fast.
     pub fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
         let service_ns = greater(self.reported_ns, MEASURED_SHARE * self.measured_ns);
         let lowest_ns = if fleet.knows_service() {
@@ -152,12 +158,12 @@ impl ServerEstimate {
         (service_ns > 0.0 && !fails_fast).then(|| greater(service_ns, lowest_ns))
     }
 
-    /// `in_flight` includes the new request.
+    /// Records a request that was sent at `at_ns`. `in_flight` includes this request.
     pub fn add_request(&mut self, at_ns: Nanos, in_flight: u32) {
         self.mean_sent_ns += (at_ns as f64 - self.mean_sent_ns) / f64::from(in_flight.max(1));
     }
 
-    /// The time at the server of a request that is answered at `at_ns`.
+    /// Estimates how long the request whose response arrived at `at_ns` spent at the server.
     ///
     /// It is exact for a single in-flight request. For several, their sum is exact. This spares the
     /// node a list of its requests.
@@ -168,6 +174,7 @@ impl ServerEstimate {
         )
     }
 
+    /// Records the response time of a successful request.
     pub fn add_response_time(&mut self, took_ns: f32, at_ns: Nanos, fleet: &FleetEstimate) {
         (self.last_response_ns, self.responded_at_ns) = (took_ns, at_ns);
         if self.measured_ns == 0.0 {
@@ -180,7 +187,8 @@ impl ServerEstimate {
         self.measured_ns += RESPONSE_WEIGHT * (took_ns - self.measured_ns);
     }
 
-    /// By how many service times the last response was late (negative: early), fading with its age.
+    /// Returns by how many service times the last response was late (negative if early), discounted
+    /// by its age.
     pub fn lateness(&self, at_ns: Nanos, service_ns: f32) -> f32 {
         if self.last_response_ns == 0.0 {
             return 0.0;
@@ -190,7 +198,8 @@ impl ServerEstimate {
         lateness / (1.0 + age / LATENESS_HALF_LIFE)
     }
 
-    /// Whether the server appears to hang. This shows long before a request times out.
+    /// Returns whether the server appears to hang. This is detected long before a request times
+    /// out.
     pub fn is_stalled(&self, in_flight: u32, at_ns: Nanos, fleet: &FleetEstimate) -> bool {
         let limit_ns = STALL_TIME * fleet.service_ns;
         in_flight > 0
@@ -198,20 +207,21 @@ impl ServerEstimate {
             && to_f32(at_ns.saturating_sub(self.responded_at_ns)) > limit_ns
     }
 
-    /// The fraction of recent attempts that failed, from 0 to 1.
+    /// Returns the fraction of recent attempts that failed.
     pub fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
         let rate = (self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32;
         lesser(greater(rate, 0.0), MAX_FAILURE_RATE)
     }
 
+    /// Updates the failure rate with the outcome of one attempt.
     pub fn add_outcome(&mut self, failed: bool, fleet: &FleetEstimate) {
         let rate = self.failure_rate(fleet);
         let rate = rate + FAILURE_WEIGHT * (f32::from(failed) - rate);
         self.failures_end_round = fleet.rounds + f64::from(rate) * FAILURE_MEMORY;
     }
 
-    /// By how much the failure rate exceeds the fleet's. Errors that all servers share are no
-    /// reason to avoid one of them.
+    /// Returns by how much the failure rate exceeds the fleet's. Errors that all servers share are
+    /// no reason to avoid one of them.
     pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
         greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0)
     }
@@ -220,19 +230,21 @@ impl ServerEstimate {
 /// The typical server: moving averages over the servers that were drawn.
 #[derive(Clone, Debug)]
 pub struct FleetEstimate {
-    /// Approximates the geometric mean. Before the first sample it is a placeholder.
+    /// The typical service time, approximately a geometric mean. It is a placeholder before the
+    /// first sample.
     pub service_ns: f32,
     service_samples: f32,
-    /// As in [`Load`].
+    /// Mean of [`Load::remote`].
     pub remote: f32,
+    /// Mean of [`Load::local`].
     local: f32,
     /// The share of the load that other nodes cause: 0 with a single node.
     pub remote_share: f32,
     /// Slots divided by slowness, times the success rate.
     throughput: f32,
     samples: f32,
-    /// Averaged over drawn servers, not over requests. Otherwise traffic to failing servers would
-    /// raise it until they looked normal and attracted even more.
+    /// Failure rate averaged over drawn servers, not over requests. Otherwise traffic to failing
+    /// servers would raise it until they looked normal and attracted even more.
     failure_rate: f32,
     /// Requests that the node has sent, divided by the number of servers that it selects from.
     pub rounds: f64,
@@ -259,6 +271,7 @@ impl FleetEstimate {
         self.service_samples > 0.0
     }
 
+    /// Adds a drawn server to the moving averages.
     pub fn add_server(
         &mut self,
         load: Load,
@@ -291,7 +304,7 @@ impl FleetEstimate {
         self.throughput += weight * (throughput - self.throughput);
     }
 
-    /// The chance to accept a draw of a server with this throughput.
+    /// Returns the probability of accepting a draw of a server with this throughput.
     pub fn weight(&self, throughput: f32) -> f32 {
         greater(
             lesser(TYPICAL_WEIGHT * throughput / self.throughput, 1.0),
@@ -299,8 +312,9 @@ impl FleetEstimate {
         )
     }
 
-    /// The load from other nodes now, if it was `reported` `age` service times ago. It moves to the
-    /// typical load at the rate at which all nodes together act on the same report.
+    /// Predicts the current load from other nodes, given that it was `reported` `age` service times
+    /// ago. The prediction moves toward the typical load at the rate at which all nodes together
+    /// act on the same report.
     pub fn predict_remote(&self, reported: f32, age: f32) -> f32 {
         let drained = reported - DRAIN_RATE * age;
         let filled = reported + FILL_RATE * age;
@@ -313,11 +327,13 @@ pub fn lesser(a: f32, b: f32) -> f32 {
     if a < b { a } else { b }
 }
 
+/// Like `f32::max` for numbers that are not NaN.
 fn greater(a: f32, b: f32) -> f32 {
     if a > b { a } else { b }
 }
 
-/// Processors convert signed integers in one instruction, and unsigned ones in several.
+/// Converts a duration through `i64`, because processors convert signed integers in one instruction
+/// and unsigned ones in several.
 pub fn to_f32(duration_ns: Nanos) -> f32 {
     duration_ns.cast_signed() as f32
 }

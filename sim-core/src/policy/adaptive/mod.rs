@@ -1,13 +1,13 @@
 //! Adaptive routing from heartbeats without herding: available, then below capacity, then fast.
 //!
-//! For each request the node compares a few available servers: two drawn in proportion to their
-//! estimated throughput, and two that have just responded quickly. A server that is predicted to
-//! have a free slot beats one that is not. Otherwise the lower cost wins: see [`Adaptive::score`].
-//! `docs/adaptive.md` explains each rule and measures what it contributes.
+//! For each request the node (one load balancer) compares a few available servers: two drawn in
+//! proportion to their estimated throughput, and two that have just responded quickly. A server
+//! that is predicted to have a free slot beats one that is not. Otherwise the lower cost wins: see
+//! [`Adaptive::score`]. `docs/adaptive.md` explains each rule and measures what it contributes.
 //!
-//! A selection takes O(1) expected time and a heartbeat takes none. The policy does not implement
-//! [`Policy::on_report`]. It reads a server's newest heartbeat from the view when it compares that
-//! server, so the order of merges cannot change a result.
+//! A selection takes O(1) expected time, and heartbeats cost nothing because the policy does not
+//! implement [`Policy::on_heartbeat`]. It reads a server's newest heartbeat from the view when it
+//! compares that server, so the order of merges cannot change a result.
 //!
 //! Related work: Dahlin, "Interpreting stale load information" (2000), for aging reports;
 //! Mitzenmacher, Prabhakar and Shah, "Load balancing with memory" (2002), for remembered
@@ -20,20 +20,22 @@ use std::collections::VecDeque;
 use super::prelude::*;
 use estimates::{FleetEstimate, Load, ServerEstimate};
 
-/// Quick responders that are compared for each request, newest first.
+/// Number of quick responders that are compared for each request, newest first.
 const RESPONDERS_COMPARED: usize = 2;
-/// Quick responders that are remembered. They supply a burst of requests with free slots.
+/// Number of quick responders that are remembered, so that a burst of requests finds free slots.
 const RESPONDERS_KEPT: usize = 16;
 /// A response is quick if it took at most this many typical service times. With exponential service
 /// times, 92% of the responses that did not wait are quick.
 const QUICK_RESPONSE: f32 = 2.5;
-/// Weighted draws before a uniform one is used instead. A typical draw succeeds half of the time.
+/// Number of rejected weighted draws after which a uniform draw is used. A typical draw succeeds
+/// half of the time.
 const WEIGHTED_DRAWS: u32 = 64;
 
 // Costs are in units of utilization: 1 is one request in every slot. The factors were chosen on the
 // fleets of `data/sweeps/adaptive-grid.toml` and `adaptive-limits.toml`.
 
-/// Cost of each typical service time that a server needs more than the typical server.
+/// Cost per unit of slowness above 1, where slowness is a server's service time divided by the
+/// typical one.
 const SLOWNESS_COST: f32 = 0.7;
 /// Slowness counts up to this factor, so that a long queue costs more than any slowness.
 const MAX_SLOWNESS: f32 = 3.0;
@@ -45,29 +47,35 @@ const NOISE_WIDTH: f32 = 0.15;
 const FAILURE_LOAD: f32 = 2.0;
 
 settings! {
+    /// Settings of the `adaptive` policy.
     #[derive(Copy)]
     pub struct AdaptiveConfig {
-        /// Servers drawn for each request. More: closer to the best, but nodes agree more often.
+        /// Number of servers drawn for each request. More choices get closer to the best server,
+        /// but load balancers pick the same one more often.
         "choices" => choices: u32 = 2, count(1..=100).of("servers");
-        /// Let a reported load return to the fleet's mean as the report ages. false: nodes herd.
+        /// Move a reported load toward the fleet's mean as its heartbeat ages. If false, load
+        /// balancers herd.
         "age_reports" => age_reports: bool = true, Flag;
-        /// Also compare servers that have just responded quickly. false: only drawn servers.
+        /// Also compare servers that have just responded quickly, in addition to the drawn ones.
         "reuse_responders" => reuse_responders: bool = true, Flag;
-        /// Add the node's own response times to the cost. false: false reports are believed.
+        /// Include the response times that the load balancer measures in the cost. If false,
+        /// incorrect latency reports are believed.
         "response_times" => response_times: bool = true, Flag;
-        /// Draw fast servers more often and give them a lower cost. false: speed is ignored.
+        /// Draw fast servers more often and give them a lower cost.
         "prefer_fast" => prefer_fast: bool = true, Flag;
-        /// Add a little noise to each cost. false: nodes agree on small differences.
+        /// Add a little noise to each cost, so that load balancers do not all react to the same
+        /// small differences.
         "noise" => noise: bool = true, Flag;
-        /// Count failed responses as load. false: a server that fails fast attracts requests.
+        /// Count failed responses as load. If false, a server that fails fast attracts requests.
         "count_failures" => count_failures: bool = true, Flag;
+        /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, Gate;
     }
 }
 
 impl Parameters for AdaptiveConfig {
-    fn build(&self, fleet: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        boxed(Adaptive::new(*self, fleet))
+    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        boxed(Adaptive::new(*self, context))
     }
 }
 
@@ -78,11 +86,11 @@ struct Adaptive {
     fleet: FleetEstimate,
     /// Servers that have responded quickly, newest last. An entry is good for one request.
     responders: VecDeque<u32>,
-    /// The server selected last, until a request is sent.
+    /// The most recently selected server. It is cleared when a request is sent.
     selected: Option<ServerId>,
-    /// Whether the last request went where this policy said. Requests of a lasting connection or a
-    /// sticky session do not. Their responses free no slot, because the client will be back, and
-    /// their times say little about a choice that lasts.
+    /// Whether the last request went to the server that this policy selected. Requests on a
+    /// persistent connection or in a sticky session do not. Their responses free no slot, because
+    /// the client will be back, and their times say little about a long-lived choice.
     routes_requests: bool,
     /// Number of servers to select from, as of the last selection.
     pool_size: u32,
@@ -90,7 +98,7 @@ struct Adaptive {
     round_trip_ns: f32,
 }
 
-/// Lower is better. The derived order compares `is_full` first.
+/// A server's rank in a selection. Lower is better; the derived order compares `is_full` first.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 struct Score {
     /// No slot is predicted to be free, or the server appears to hang.
@@ -98,7 +106,7 @@ struct Score {
     cost: f32,
 }
 
-/// Why a server is compared.
+/// How a server became a candidate in a selection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     Drawn,
@@ -106,17 +114,17 @@ enum Source {
 }
 
 impl Adaptive {
-    fn new(config: AdaptiveConfig, fleet: &Fleet) -> Self {
+    fn new(config: AdaptiveConfig, context: &Fleet) -> Self {
         Self {
             config,
-            servers: vec![ServerEstimate::default(); fleet.servers as usize],
+            servers: vec![ServerEstimate::default(); context.servers as usize],
             fleet: FleetEstimate::default(),
             responders: VecDeque::with_capacity(RESPONDERS_KEPT),
             selected: None,
             routes_requests: true,
-            pool_size: fleet.servers,
-            quantum_ns: fleet.ticks.quantum_ns,
-            round_trip_ns: fleet.round_trip_ns as f32,
+            pool_size: context.servers,
+            quantum_ns: context.ticks.quantum_ns,
+            round_trip_ns: context.round_trip_ns as f32,
         }
     }
 
@@ -136,9 +144,10 @@ impl Adaptive {
 
     /// Updates the estimates of a server from the view, and scores it.
     ///
-    /// The cost is the predicted utilization plus three terms. Slowness counts as far as the node
-    /// knows the load: preferring a fast server is safe only if the node would see it fill up.
-    /// Lateness counts as far as the node does not. Noise separates nodes with the same reports.
+    /// The cost is the predicted utilization plus three terms. Slowness is weighted by how well the
+    /// node knows the load, because preferring a fast server is safe only if the node would see it
+    /// fill up. Lateness is weighted by the remaining uncertainty. Noise separates nodes that have
+    /// the same reports.
     #[expect(clippy::inline_always, reason = "each caller has a constant `source`")]
     #[inline(always)]
     fn score(
@@ -179,7 +188,7 @@ impl Adaptive {
             + fleet.predict_remote(load.remote, age)
             + FAILURE_LOAD * failure_rate / (1.0 - failure_rate);
 
-        // From 0, with a single node or a new report, to 1.
+        // This is 0 with a single node or a fresh report, and at most 1.
         let uncertainty = fleet.remote_share * estimates::lesser(age, 1.0);
         let mut cost = utilization
             + (1.0 - uncertainty)
@@ -237,6 +246,7 @@ impl Policy for Adaptive {
             );
         }
         self.selected = best.map(ServerId);
+        // Put back the responders that still have room, except the entry that was just used.
         let mut unused = best;
         for server in with_room.into_iter().rev().flatten() {
             if unused.take_if(|selected| *selected == server).is_none() {
@@ -256,8 +266,9 @@ impl Policy for Adaptive {
         let estimate = &mut self.servers[server.index()];
         let took_ns = estimate.response_time_ns(response.at_ns, self.round_trip_ns);
         let is_quick = took_ns <= QUICK_RESPONSE * self.fleet.service_ns;
-        // An attempt that is abandoned early says nothing: a hedge may just have been faster. One
-        // that is abandoned late is a failure, and the only sign of a server that hangs.
+        // An attempt that is abandoned early carries no information, because a hedge may just have
+        // been faster. One that is abandoned late is a failure, and the only sign that a server
+        // hangs.
         if response.status.is_none() && is_quick {
             return;
         }

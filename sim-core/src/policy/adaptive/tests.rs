@@ -11,7 +11,7 @@ const SERVERS: u32 = 10;
 const SLOTS: u16 = 4;
 const SERVICE_NS: Nanos = 10 * MILLISECOND;
 
-/// One node with a view of ten servers. Time is counted in milliseconds.
+/// One node with a view of ten servers. A quantum is one millisecond.
 struct Node {
     policy: Adaptive,
     view: View,
@@ -21,7 +21,8 @@ struct Node {
 }
 
 impl Node {
-    /// Every server has reported `load` and a latency of 10 ms, and the node has compared them.
+    /// Creates a node that has compared all servers after each reported `load` and a latency of 10
+    /// ms.
     fn new(config: AdaptiveConfig, load: u16) -> Self {
         let fleet = fleet(SERVERS, SLOTS);
         let policy = Adaptive {
@@ -73,7 +74,7 @@ impl Node {
         self.merge(&report);
     }
 
-    /// Server 0 keeps reporting this latency for 30 s, and the others 10 ms.
+    /// Simulates 30 s in which server 0 reports `latency_ms` and the others report 10 ms.
     fn settle(&mut self, load: u16, latency_ms: f32) {
         for _ in 0..30 {
             self.now_ns += SECOND;
@@ -90,7 +91,7 @@ impl Node {
             .map(|server| server.0)
     }
 
-    /// The share of each server in 2,000 selections, none of which is sent.
+    /// Returns each server's share of 2,000 selections. No requests are sent.
     fn shares(&mut self) -> [f64; SERVERS as usize] {
         let mut shares = [0.0; SERVERS as usize];
         for _ in 0..2_000 {
@@ -243,7 +244,7 @@ fn servers_are_drawn_in_proportion_to_throughput() {
 }
 
 #[test]
-fn a_queue_is_not_taken_for_slowness() {
+fn a_queue_is_not_mistaken_for_slowness() {
     let mut node = Node::with_load(0);
     node.now_ns += SECOND;
     node.report(0, 5 * SLOTS, 50.0);
@@ -268,7 +269,7 @@ fn a_quick_response_earns_one_request() {
 }
 
 #[test]
-fn a_response_on_a_lasting_connection_earns_nothing() {
+fn a_response_on_a_persistent_connection_earns_no_request() {
     let mut node = Node::with_load(3);
     node.policy.selected = None;
     node.policy.on_send(
@@ -326,7 +327,7 @@ fn measured_response_times_overrule_a_false_latency() {
 }
 
 #[test]
-fn impossible_latencies_do_no_lasting_harm() {
+fn invalid_latencies_have_no_lasting_effect() {
     for latency_ms in [f32::NAN, f32::INFINITY, -5.0, 0.0, 1e30, 1e-30] {
         let mut node = Node::with_load(2);
         node.settle(2, latency_ms);
@@ -341,7 +342,8 @@ fn impossible_latencies_do_no_lasting_harm() {
 
 #[test]
 fn a_server_that_fails_fast_gets_only_trial_requests_until_it_recovers() {
-    // Requests to server 0 among 2,000. It reports no load and almost no latency while it fails.
+    // Counts how many of 2,000 requests go to server 0. It reports no load, and almost no latency
+    // while it fails.
     let requests = |node: &mut Node, status: Status| {
         let mut requests = 0;
         for _ in 0..2_000 {
@@ -416,7 +418,7 @@ fn a_server_looks_no_faster_than_typical_after_two_failures_in_a_row() {
 }
 
 #[test]
-fn a_server_counts_as_full_while_it_leaves_a_request_unanswered() {
+fn a_stalled_server_counts_as_full_until_it_responds() {
     let mut node = Node::with_load(0);
     node.send(0);
     for (more_ms, is_full) in [(195, false), (10, true)] {

@@ -1,12 +1,15 @@
-//! Servers that must not be used, however recent their heartbeats are.
+//! Tracks servers that must not be used, however recent their heartbeats are.
 //!
-//! A selection tests one number: `sent_quantum >= oldest_live`. The known state of a *barred* server has
-//! [`BARRED`] there, below every `oldest_live`. A table of these few servers keeps the true value and the reasons.
+//! A selection tests availability with one comparison: `sent_quantum >= oldest_live`. A *blocked*
+//! server has the sentinel [`BLOCKED`] in that field, which is below every `oldest_live`. A side
+//! table holds the true send time and the reasons for these few servers.
 //!
-//! Invariants
-//! 1. `sent_quantum` is `BARRED` exactly while a reason is in effect.
-//! 2. A barred server without an entry in the table is unknown, and nothing else.
-//! 3. While no reason of an entry is in effect, its `stamp` is outdated: the known state has the true one.
+//! Invariants:
+//!
+//! 1. `sent_quantum` is `BLOCKED` exactly while the server has a reason that is not waived.
+//! 2. A blocked server without a table entry has the single reason `UNKNOWN`.
+//! 3. While all reasons of an entry are waived, the entry's `sent_quantum` may be outdated and the
+//!    server's state has the true value.
 
 use std::collections::BTreeMap;
 
@@ -14,53 +17,62 @@ use super::{ServerState, View};
 use crate::base::ids::ServerId;
 use crate::messages::{Report, Stage};
 
-/// In place of the time of a heartbeat. No heartbeat has it.
+/// The `sent_quantum` of a blocked server. No real heartbeat has this value.
 pub const BARRED: u32 = 0;
 
-/// For a server known from the start, before its first heartbeat: as if it had sent one at time 0.
+/// The `sent_quantum` of a server that is known from the start but has not yet sent a heartbeat. It
+/// is treated as if it had sent one at time 0.
 pub const KNOWN_AT_START: u32 = 1;
 
-/// A set of reasons not to use a server.
+/// A bit set of reasons not to use a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reasons(u8);
 
 impl Reasons {
+    /// The empty set.
     pub const NONE: Self = Self(0);
     /// No heartbeat has arrived yet.
     pub const UNKNOWN: Self = Self(1);
-    /// It announced that it accepts no new requests.
+    /// The server announced that it accepts no new requests.
     pub const DRAINING: Self = Self(2);
-    /// It announced that it leaves for good.
+    /// The server announced that it is leaving permanently.
     pub const GONE: Self = Self(4);
+    /// The server failed its health checks.
     pub const CHECKS_FAILED: Self = Self(8);
+    /// Outlier detection ejected the server.
     pub const EJECTED: Self = Self(16);
-    /// It is down; only with perfect information.
+    /// The server is down. Only a view with perfect information has this reason.
     pub const DOWN: Self = Self(64);
-    /// The present request was sent to it before; for the time of one selection.
+    /// The current request was already sent to the server. It is set for one selection only.
     pub const TRIED: Self = Self(128);
-    /// Decided by the newest heartbeat alone. Such a server is not used even if all servers are unhealthy.
+    /// The reasons that depend only on the newest heartbeat: `UNKNOWN`, `DRAINING` and `GONE`. They
+    /// apply even in panic mode.
     pub const UNUSABLE: Self = Self(1 | 2 | 4);
 
+    /// Returns the union of the two sets.
     #[must_use]
     pub const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
+    /// Returns this set without the reasons in `other`.
     #[must_use]
     pub const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// Whether the sets share a reason.
+    /// Returns whether the two sets have any reason in common.
     pub const fn has(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
+    /// Returns whether there is no reason to block the server.
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    const fn at(stage: Stage) -> Self {
+    /// Returns the reasons that follow from the lifecycle stage in a heartbeat.
+    const fn for_stage(stage: Stage) -> Self {
         match stage {
             Stage::Serving => Self::NONE,
             Stage::Draining => Self::DRAINING,
@@ -69,36 +81,40 @@ impl Reasons {
     }
 }
 
-/// What a known state does not show.
+/// The information about a server that its [`ServerState`] hides while it is blocked.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bar {
-    /// The true `sent_quantum`.
+    /// The true send time of the newest heartbeat, in quanta.
     pub(super) stamp: u32,
     pub(super) reasons: Reasons,
 }
 
+/// The blocked servers of one view.
 #[derive(Clone, Debug, Default)]
 pub struct Barred {
+    /// Entries by server ID, for servers that have any reason other than `UNKNOWN`.
     pub(super) table: BTreeMap<u32, Bar>,
+    /// Number of unknown servers.
     pub(super) unknown: u32,
-    /// Reasons without effect at present.
+    /// Reasons that currently have no effect, because of panic mode.
     pub(super) waived: Reasons,
 }
 
 impl View {
-    /// Why a server must not be used. O(log barred) unless the server is in use.
+    /// Returns the reasons not to use `server`, including waived ones. O(log blocked servers).
     pub fn reasons(&self, server: ServerId) -> Reasons {
         self.bar_at(server, self.states[server].sent_quantum)
             .reasons
     }
 
-    /// When the newest heartbeat of a server was sent, by its clock [quanta]; 0 before the first.
+    /// Returns when the server's newest heartbeat was sent, in quanta by its clock, or 0 before the
+    /// first. Unlike [`ServerState::sent_quantum`], this is also valid for a blocked server.
     pub fn stamp(&self, server: ServerId) -> u32 {
         let Bar { stamp, .. } = self.bar_at(server, self.states[server].sent_quantum);
         if self.versions[server] == 0 { 0 } else { stamp }
     }
 
-    /// For a server whose known state has this `sent_quantum`.
+    /// Returns the true send time and the reasons of a server whose state has this `sent_quantum`.
     pub(super) fn bar_at(&self, server: ServerId, sent_quantum: u32) -> Bar {
         match self.barred.table.get(&server.0) {
             Some(&bar) if sent_quantum == BARRED => bar,
@@ -117,23 +133,25 @@ impl View {
         }
     }
 
-    /// Number of known servers.
+    /// Returns the number of known servers.
     pub const fn known(&self) -> u32 {
         self.states.len() as u32 - self.barred.unknown
     }
 
-    /// Number of known servers that nothing speaks against but perhaps silence. O(barred servers).
+    /// Returns the number of known servers that have no lasting reason to be blocked. Servers whose
+    /// heartbeats have timed out are included. O(blocked servers).
     pub fn healthy(&self) -> u32 {
         let lasting = Reasons(u8::MAX).without(Reasons::TRIED);
         self.known().saturating_sub(self.count_barred(lasting))
     }
 
-    /// Some reasons are without effect at present.
+    /// Returns whether any reasons are currently waived.
     pub const fn has_waived(&self) -> bool {
         !self.barred.waived.is_empty()
     }
 
-    /// Number of servers with one of these reasons, without the unknown ones.
+    /// Returns the number of servers with any of these reasons, excluding those that are merely
+    /// unknown.
     pub fn count_barred(&self, reasons: Reasons) -> u32 {
         self.barred
             .table
@@ -145,11 +163,11 @@ impl View {
     /// Adds reasons not to use a server.
     pub fn bar(&mut self, server: ServerId, reasons: Reasons) {
         let before = self.bar_at(server, self.states[server].sent_quantum);
-        self.settle(server, before.stamp, before.reasons.with(reasons));
+        self.set_reasons(server, before.stamp, before.reasons.with(reasons));
     }
 
-    /// Removes reasons. True if the server can be used from now on and could not before: its policy must be
-    /// told ([`crate::policy::Policy::on_report`]).
+    /// Removes reasons not to use a server. Returns `true` if this unblocked the server; the caller
+    /// must then notify the policy with [`crate::policy::Policy::on_heartbeat`].
     #[inline]
     pub fn unbar(&mut self, server: ServerId, reasons: Reasons) -> bool {
         if !self.barred.table.contains_key(&server.0) {
@@ -157,29 +175,30 @@ impl View {
         }
         let before = self.states[server].sent_quantum;
         let bar = self.bar_at(server, before);
-        self.settle(server, bar.stamp, bar.reasons.without(reasons));
+        self.set_reasons(server, bar.stamp, bar.reasons.without(reasons));
         before == BARRED && self.states[server].sent_quantum != BARRED
     }
 
-    /// Suspends the effect of these reasons and no others. Returns the servers that can be used from now on and
-    /// could not before, in order. O(barred log barred) if something changes.
+    /// Makes exactly these reasons ineffective, replacing any earlier waiver. Returns the servers
+    /// that this unblocked, in ID order. O(n log n) for n blocked servers if the waiver changes.
     pub fn waive(&mut self, reasons: Reasons) -> Vec<ServerId> {
         debug_assert!(
             !reasons.has(Reasons::UNUSABLE),
-            "what a heartbeat says stays in effect"
+            "reasons that come from heartbeats cannot be waived"
         );
         if self.barred.waived == reasons {
             return Vec::new();
         }
         self.barred.waived = reasons;
-        // In a panic, silent servers are available.
+        // Panic mode also makes timed-out servers available, so the cached list is stale.
         self.recent.take();
         let mut servers: Vec<_> = self.barred.table.keys().copied().map(ServerId).collect();
         servers.retain(|&server| self.unbar(server, Reasons::NONE));
         servers
     }
 
-    /// Forgets all heartbeats of a server. Own requests in flight stay counted.
+    /// Forgets all heartbeats of a server, which makes it unknown. Its local in-flight count is
+    /// kept.
     pub fn forget(&mut self, server: ServerId) {
         self.changes += 1;
         let before = self.reasons(server);
@@ -193,22 +212,23 @@ impl View {
         self.barred.table.remove(&server.0);
     }
 
-    /// Updates the reasons after a merge that concerns them.
-    pub(super) fn merge_barred(&mut self, report: &Report, before: Reasons) {
+    /// Updates a server's reasons after merging `heartbeat`. `before` holds its previous reasons.
+    pub(super) fn merge_barred(&mut self, heartbeat: &Report, before: Reasons) {
         if before.has(Reasons::UNKNOWN) {
             self.barred.unknown -= 1;
-            if report.server >= self.reach {
-                self.reach = report.server + 1;
+            if heartbeat.server >= self.reach {
+                self.reach = heartbeat.server + 1;
                 self.pool_changes += 1;
             }
         }
         let reasons = before
             .without(Reasons::UNUSABLE)
-            .with(Reasons::at(report.stage));
-        self.settle(ServerId(report.server), report.sent_quantum, reasons);
+            .with(Reasons::for_stage(heartbeat.stage));
+        self.set_reasons(ServerId(heartbeat.server), heartbeat.sent_quantum, reasons);
     }
 
-    fn settle(&mut self, server: ServerId, stamp: u32, reasons: Reasons) {
+    /// Stores a server's reasons, and blocks or unblocks it accordingly.
+    fn set_reasons(&mut self, server: ServerId, stamp: u32, reasons: Reasons) {
         if reasons.is_empty() || reasons == Reasons::UNKNOWN {
             self.barred.table.remove(&server.0);
         } else {
@@ -219,9 +239,9 @@ impl View {
         self.states[server].sent_quantum = if in_effect { BARRED } else { stamp };
         if !in_effect
             && let Some(recent) = self.recent.get_mut()
-            && let Err(place) = recent.binary_search(&server.0)
+            && let Err(index) = recent.binary_search(&server.0)
         {
-            recent.insert(place, server.0);
+            recent.insert(index, server.0);
         }
     }
 }
@@ -235,70 +255,70 @@ mod tests {
     const SERVERS: usize = 4;
 
     proptest! {
-        /// Against a table that keeps version, time and reasons of every server openly.
+        /// The reference model stores the version, send time and reasons of every server directly.
         #[test]
-        fn a_barred_view_equals_the_plain_one(
+        fn blocking_agrees_with_a_reference_model(
             known in 0..=SERVERS,
-            acts in proptest::collection::vec((0..12, 0..SERVERS, 1_u32..30), 1..60),
+            actions in proptest::collection::vec((0..12, 0..SERVERS, 1_u32..30), 1..60),
         ) {
             let id = |server| ServerId(server as u32);
             let mut view = tests::view(SERVERS as u32, 1);
             (known..SERVERS).for_each(|server| view.forget(id(server)));
             let start = |server| if server < known { Reasons::NONE } else { Reasons::UNKNOWN };
-            let mut plain: Vec<_> = (0..SERVERS).map(|server| (0, 0, start(server))).collect();
+            let mut model: Vec<_> = (0..SERVERS).map(|server| (0, 0, start(server))).collect();
             let mut waived = Reasons::NONE;
-            let is_usable = |plain: &[(u32, u32, Reasons)], waived| -> Vec<bool> {
-                plain.iter().map(|server| server.2.without(waived).is_empty()).collect()
+            let is_usable = |model: &[(u32, u32, Reasons)], waived| -> Vec<bool> {
+                model.iter().map(|server| server.2.without(waived).is_empty()).collect()
             };
-            for (act, s, number) in acts {
-                let before = is_usable(&plain, waived);
-                // Reasons found by the load balancer; suspicion ends with heartbeats only where all are recorded.
-                let why = Reasons([8, 16, 64, 24][number as usize % 4]);
-                let mut freed = None;
-                match act {
+            for (action, s, number) in actions {
+                let before = is_usable(&model, waived);
+                // Reasons that the load balancer detects itself: failed checks, ejection, down.
+                let detected = Reasons([8, 16, 64, 24][number as usize % 4]);
+                let mut unblocked = None;
+                match action {
                     0..4 => {
-                        // The server's clock is wrong: its time does not order heartbeats.
+                        // The server's clock is wrong, so send times do not order heartbeats.
                         let sent_quantum = 1 + crate::base::rng::mix(number.into()) as u32 % 50;
                         let stages = [Stage::Serving, Stage::Draining, Stage::Leaving];
                         let stage = stages[number as usize / 2 % 3];
-                        if number > plain[s].0 {
-                            let kept = plain[s].2.without(Reasons(7 | 32));
-                            plain[s] = (number, sent_quantum, kept.with(Reasons::at(stage)));
+                        if number > model[s].0 {
+                            let kept = model[s].2.without(Reasons(7 | 32));
+                            model[s] = (number, sent_quantum, kept.with(Reasons::for_stage(stage)));
                         }
                         let (server, version, rest) = (s as u32, number, Report::default());
                         view.merge(&Report { server, version, sent_quantum, stage, ..rest });
                     }
                     4..7 => {
-                        plain[s].2 = plain[s].2.with(why);
-                        view.bar(id(s), why);
+                        model[s].2 = model[s].2.with(detected);
+                        view.bar(id(s), detected);
                     }
                     7..10 => {
-                        plain[s].2 = plain[s].2.without(why);
-                        freed = Some(if view.unbar(id(s), why) { vec![id(s)] } else { Vec::new() });
+                        model[s].2 = model[s].2.without(detected);
+                        unblocked = Some(if view.unbar(id(s), detected) { vec![id(s)] } else { Vec::new() });
                     }
                     10 => {
-                        plain[s] = (0, 0, Reasons::UNKNOWN);
+                        model[s] = (0, 0, Reasons::UNKNOWN);
                         view.forget(id(s));
                     }
                     _ => {
                         waived = Reasons((number as u8 % 8) << 3);
-                        freed = Some(view.waive(waived));
+                        unblocked = Some(view.waive(waived));
                     }
                 }
-                let usable = is_usable(&plain, waived);
-                if let Some(freed) = freed {
+                let usable = is_usable(&model, waived);
+                if let Some(unblocked) = unblocked {
                     let expected = (0..SERVERS).filter(|&s| usable[s] && !before[s]).map(id);
-                    prop_assert_eq!(freed, expected.collect::<Vec<_>>(), "{} {}", act, s);
+                    prop_assert_eq!(unblocked, expected.collect::<Vec<_>>(), "{} {}", action, s);
                 }
-                for (server, &(version, stamp, reasons)) in plain.iter().enumerate() {
+                for (server, &(version, stamp, reasons)) in model.iter().enumerate() {
                     let expected = if usable[server] { stamp.max(KNOWN_AT_START) } else { BARRED };
-                    let found = view.states[id(server)].sent_quantum;
-                    prop_assert_eq!(found, expected, "{} {}", act, server);
-                    prop_assert_eq!(view.stamp(id(server)), stamp, "{} {}", act, server);
+                    let actual = view.states[id(server)].sent_quantum;
+                    prop_assert_eq!(actual, expected, "{} {}", action, server);
+                    prop_assert_eq!(view.stamp(id(server)), stamp, "{} {}", action, server);
                     prop_assert_eq!(view.versions[id(server)], version);
-                    prop_assert_eq!(view.reasons(id(server)), reasons, "{} {}", act, server);
+                    prop_assert_eq!(view.reasons(id(server)), reasons, "{} {}", action, server);
                 }
-                let unknown = plain.iter().filter(|server| server.2.has(Reasons::UNKNOWN)).count();
+                let unknown = model.iter().filter(|server| server.2.has(Reasons::UNKNOWN)).count();
                 prop_assert_eq!(view.known() as usize, SERVERS - unknown);
             }
         }

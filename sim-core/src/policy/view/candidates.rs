@@ -1,7 +1,4 @@
-//! What a policy sees when it selects a server, and how it draws servers at random.
-//!
-//! Policies go through servers by [`Candidates::servers`] and draw by the `draw_*` functions, never by random
-//! numbers of their own: so subsets and priority levels work with every policy.
+//! The interface through which a policy reads the view and draws random servers.
 
 use super::barred::{BARRED, Reasons};
 use super::pool::Pool;
@@ -11,20 +8,22 @@ use crate::base::ids::ServerId;
 use crate::base::rng::{RngExt, Stream, below};
 use crate::base::time::Nanos;
 
-/// Random draws before a scan of all servers. With half of the servers eligible, one draw in 2^16 scans.
+/// Number of draws that may hit an ineligible server before a policy scans all servers instead.
+/// With half of the servers eligible, one selection in 65,536 needs the scan.
 pub const BLIND_DRAWS: u32 = 16;
 
-/// How long the result of a scan stays valid, apart from the load balancer's own requests.
+/// Records how long the result of a scan of all servers stays valid, apart from changes to local
+/// in-flight counts. Check it with [`Candidates::is_scan_valid`].
 #[derive(Clone, Copy, Debug)]
 pub struct Outlook {
-    /// [`Candidates::changes`] that are known.
+    /// The value of [`Candidates::changes`] that has been accounted for.
     changes: u64,
-    /// Oldest heartbeat of the available servers [quanta].
+    /// Send time of the oldest heartbeat among the available servers, in quanta.
     oldest: u32,
 }
 
 impl Outlook {
-    /// One more change is known: the state of a server is now `state`. At most once per change.
+    /// Accounts for one change, which left a server in `state`. Call it at most once per change.
     #[inline]
     pub fn follow(&mut self, state: &ServerState) {
         self.changes += 1;
@@ -34,15 +33,28 @@ impl Outlook {
     }
 }
 
-/// Which part of its weight a server in slow start has.
+/// Provides the weight reduction of servers in slow start.
 pub trait SlowStart: std::fmt::Debug {
+    /// Returns the fraction of its weight, from 0 to 1, that `server` has at `at_ns`.
     fn weight_share(&self, server: ServerId, at_ns: Nanos) -> f64;
 }
 
+/// What a policy sees when it selects a server: the load balancer's view at one moment.
+///
+/// Servers are identified by `u32` IDs from 0. A server is *available* if its newest heartbeat has
+/// not timed out and it is not blocked, for example by a failed health check. It is *eligible* if
+/// it is also not the [`excluded`](Self::excluded) server of a retry. Methods with a `gate`
+/// parameter apply the `capacity_gate` setting: if it is `true`, an eligible server must also be
+/// below its capacity.
+///
+/// Iterate with [`servers`](Self::servers) or [`eligible`](Self::eligible), and sample with the
+/// `draw*` methods instead of generating IDs. The policy then works with subsets, priority levels
+/// and zones without knowing about them.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidates<'a> {
     view: &'a View,
     oldest_live: u32,
+    /// The excluded server, or `u32::MAX` if there is none.
     exclude: u32,
     at_ns: Nanos,
     key: u64,
@@ -52,7 +64,7 @@ pub struct Candidates<'a> {
 }
 
 impl<'a> Candidates<'a> {
-    /// The view at `at_ns`, without the server `exclude`.
+    /// Creates the candidates for a selection at `at_ns` that must avoid the server `exclude`.
     #[inline]
     pub fn new(
         view: &'a View,
@@ -75,7 +87,8 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// Draws come from the view's subset of servers, if it has one. All others are not eligible anyway.
+    /// Restricts iteration and draws to the view's subset, if it has one. This only saves time,
+    /// because other servers are never eligible.
     #[must_use]
     pub const fn within_pool(self) -> Self {
         Self {
@@ -84,22 +97,23 @@ impl<'a> Candidates<'a> {
         }
     }
 
+    /// Sets the request's key.
     #[must_use]
     pub const fn with_key(self, key: u64) -> Self {
         Self { key, ..self }
     }
 
-    /// Only the servers of one set, which are in `pool`.
+    /// Restricts the candidates to one set of servers, whose members are listed in `subset`.
     #[must_use]
-    pub const fn within_set(self, scope: Scope<'a>, pool: &'a Pool) -> Self {
+    pub const fn within_set(self, scope: Scope<'a>, subset: &'a Pool) -> Self {
         Self {
             scope: Some(scope),
-            pool: Some(pool),
+            pool: Some(subset),
             ..self
         }
     }
 
-    /// With the slow starts that are under way, if any are.
+    /// Sets the slow starts that are in progress. `None` means that there are none.
     #[must_use]
     pub const fn with_slow_starts(self, slow_starts: Option<&'a dyn SlowStart>) -> Self {
         Self {
@@ -108,54 +122,66 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// A server is in slow start.
+    /// Returns whether any server is in slow start.
     pub const fn has_slow_starts(&self) -> bool {
         self.slow_starts.is_some()
     }
 
-    /// The part of its weight that a server has now: below 1 in slow start.
+    /// Returns the fraction of its weight that `server` has now: below 1 in slow start, otherwise
+    /// 1.
     pub fn weight_share(&self, server: u32) -> f64 {
         self.slow_starts
-            .map_or(1.0, |all| all.weight_share(ServerId(server), self.at_ns))
+            .map_or(1.0, |slow_starts| slow_starts.weight_share(ServerId(server), self.at_ns))
     }
 
-    /// The key of the request, 0 without keys. It is not hashed.
+    /// Returns the request's key, not hashed, or 0 if requests have no keys.
     pub const fn key(&self) -> u64 {
         self.key
     }
 
-    /// Number of all servers, with those that autoscalers may add: ids are below it.
+    /// Returns the total number of servers, including those that autoscalers may add. Every server
+    /// ID is below it.
     pub const fn len(&self) -> u32 {
         self.view.states.len() as u32
     }
 
+    /// Returns whether the run has no servers at all.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
+    /// Returns the current simulated time.
     pub const fn at_ns(&self) -> Nanos {
         self.at_ns
     }
 
+    /// Returns the known state of `server`.
     #[inline]
     pub fn state(&self, server: u32) -> &'a ServerState {
         &self.view.states[ServerId(server)]
     }
 
+    /// Returns the estimated number of requests at `server`, in service and queued.
+    ///
+    /// By default this is the load from other load balancers as of the newest heartbeat, plus this
+    /// load balancer's current in-flight requests.
     pub fn load(&self, server: u32) -> u32 {
         self.load_by(self.state(server))
     }
 
+    /// Like [`load`](Self::load), for a state that the caller has already looked up.
     pub fn load_by(&self, state: &ServerState) -> u32 {
         self.view.load(state)
     }
 
-    /// The server to avoid, if any: a retry goes to another one.
+    /// Returns the server that this selection must avoid, such as the one whose failure caused a
+    /// retry.
     pub fn excluded(&self) -> Option<u32> {
         Some(self.exclude).filter(|&server| server != u32::MAX)
     }
 
-    /// Its last heartbeat is recent enough, and nothing else speaks against the server.
+    /// Returns whether the newest heartbeat of `server` has not timed out and the server is not
+    /// blocked.
     pub fn is_available(&self, server: u32) -> bool {
         self.is_available_by(server, self.state(server))
     }
@@ -174,12 +200,14 @@ impl<'a> Candidates<'a> {
             && (is_live || (scope.panics && self.is_there(server)))
     }
 
-    /// Known and not leaving: a priority level in panic uses such servers whatever their health.
+    /// Returns whether `server` is known and is not draining or leaving. A priority level in panic
+    /// mode uses such servers regardless of their health.
     pub fn is_there(&self, server: u32) -> bool {
         !self.view.reasons(ServerId(server)).has(Reasons::UNUSABLE)
     }
 
-    /// It is available but for announcing that it drains or leaves, and not excluded.
+    /// Returns whether `server` would be eligible if it had not announced that it is draining or
+    /// leaving.
     pub fn only_drains(&self, server: u32) -> bool {
         const LEAVES: Reasons = Reasons::DRAINING.with(Reasons::GONE);
         let reasons = self.view.reasons(ServerId(server));
@@ -189,27 +217,30 @@ impl<'a> Candidates<'a> {
             && server != self.exclude
     }
 
-    /// As [`View::healthy`].
+    /// Returns the number of known servers that are not blocked. See [`View::healthy_count`].
     pub fn healthy(&self) -> u32 {
         self.view.healthy()
     }
 
-    /// Too few servers are healthy, and all are used.
+    /// Returns whether the load balancer is in panic mode: too few servers are healthy, so it
+    /// ignores their health.
     pub fn panics(&self) -> bool {
         self.view.has_waived()
     }
 
-    /// Below its capacity, as far as the load balancer knows.
+    /// Returns whether the estimated load of `server` is below its capacity.
     pub fn has_room(&self, server: u32) -> bool {
         self.state(server).has_room(self.view.own_sends)
     }
 
-    /// Available, not excluded and, with `gate`, below its capacity.
+    /// Returns whether `server` is available, not excluded and, if `gate` is set, below its
+    /// capacity.
     #[inline]
     pub fn is_eligible(&self, server: u32, gate: bool) -> bool {
         self.is_eligible_by(server, self.state(server), gate)
     }
 
+    /// Like [`is_eligible`](Self::is_eligible), for a state that the caller has already looked up.
     #[inline]
     pub fn is_eligible_by(&self, server: u32, state: &ServerState, gate: bool) -> bool {
         self.is_available_by(server, state)
@@ -217,47 +248,49 @@ impl<'a> Candidates<'a> {
             && (!gate || state.has_room(self.view.own_sends))
     }
 
-    /// The load balancer knows no other server.
+    /// Returns whether the load balancer knows exactly one server.
     pub const fn is_single(&self) -> bool {
         self.view.known() == 1
     }
 
-    /// All servers to select from, eligible or not.
+    /// Returns all servers that this selection ranges over, eligible or not.
     #[inline]
     pub fn servers(&self) -> impl DoubleEndedIterator<Item = u32> + Clone + use<'a> {
         let pool = self.pool;
         (0..self.choosable())
-            .map(move |place| pool.map_or(place, |pool| pool.members[place as usize]))
+            .map(move |position| pool.map_or(position, |pool| pool.members[position as usize]))
     }
 
+    /// Returns the eligible servers. Iterating over all of them is O(servers).
     pub fn eligible(&self, gate: bool) -> impl Iterator<Item = u32> + Clone {
         self.servers()
             .filter(move |&server| self.is_eligible(server, gate))
     }
 
-    /// As [`View::reach`].
+    /// Returns an exclusive upper bound on the IDs of known servers. See [`View::id_limit`].
     #[inline]
     pub const fn reach(&self) -> u32 {
         self.view.reach()
     }
 
-    /// Number of [`Self::servers`].
+    /// Returns the number of [`servers`](Self::servers).
     pub fn choosable(&self) -> u32 {
         self.pool
             .map_or(self.reach(), |pool| pool.members.len() as u32)
     }
 
-    /// How often [`Self::servers`] has changed.
+    /// Returns how often the list of [`servers`](Self::servers) has changed. A policy can use it to
+    /// decide when to rebuild a table.
     pub const fn pool_changes(&self) -> u32 {
         self.view.pool_changes
     }
 
-    /// The server at a position of [`Self::servers`].
-    pub fn server_at(&self, place: u32) -> u32 {
-        self.pool.map_or(place, |pool| pool.members[place as usize])
+    /// Returns the server at `position` in [`servers`](Self::servers).
+    pub fn server_at(&self, position: u32) -> u32 {
+        self.pool.map_or(position, |pool| pool.members[position as usize])
     }
 
-    /// How long a scan of all servers stays valid. O(servers).
+    /// Returns a record of how long a scan of all servers, made now, stays valid. O(servers).
     pub fn outlook(&self) -> Outlook {
         let stamps = (0..self.len()).map(|server| self.state(server).sent_quantum);
         let oldest = stamps.filter(|&stamp| stamp >= self.oldest_live).min();
@@ -267,19 +300,21 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// All changes are known, and no server has become unavailable by silence.
-    pub fn is_within(&self, outlook: &Outlook) -> bool {
-        self.changes() == outlook.changes && self.oldest_live <= outlook.oldest
+    /// Returns whether `validity` accounts for every change and no heartbeat has timed out since
+    /// the scan.
+    pub fn is_within(&self, validity: &Outlook) -> bool {
+        self.changes() == validity.changes && self.oldest_live <= validity.oldest
     }
 
-    /// Number of changes of the known states, without those that were announced to other sets.
+    /// Returns the number of changes to the known states, excluding those that were passed to the
+    /// policies of other sets.
     fn changes(&self) -> u64 {
         self.view
             .changes
             .wrapping_sub(self.scope.map_or(0, |scope| scope.elsewhere))
     }
 
-    /// A uniformly random server, eligible or not.
+    /// Draws a uniformly random server, eligible or not.
     #[inline]
     pub fn draw(&self, stream: &mut Stream) -> u32 {
         match self.pool {
@@ -288,13 +323,15 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    /// A uniformly random eligible server. O(1) expected while enough servers are eligible.
+    /// Draws a uniformly random eligible server, or returns `None` if there is none. O(1) expected
+    /// while a good fraction of the servers is eligible.
     #[inline]
     pub fn draw_eligible(&self, gate: bool, stream: &mut Stream) -> Option<u32> {
         self.draw_where(gate, stream, |_| true)
     }
 
-    /// The less loaded of two different random eligible servers, otherwise the first.
+    /// Draws two distinct eligible servers and returns the one with the lower `load`. The first
+    /// wins a tie, or if it is the only eligible server.
     pub fn draw_less_loaded<L: PartialOrd>(
         &self,
         gate: bool,
@@ -307,40 +344,42 @@ impl<'a> Candidates<'a> {
         Some(ServerId(less_loaded.unwrap_or(first)))
     }
 
-    /// A random eligible server that is none of `drawn`.
+    /// Draws a uniformly random eligible server that is not in `drawn`.
     #[inline]
     pub fn draw_other(&self, gate: bool, drawn: &[ServerId], stream: &mut Stream) -> Option<u32> {
         self.draw_where(gate, stream, |server| !drawn.contains(&ServerId(server)))
     }
 
-    /// A uniformly random eligible server with this property: some blind draws, then one scan. Both are uniform.
+    /// Draws a uniformly random eligible server that satisfies `predicate`. It tries up to
+    /// [`MAX_RANDOM_DRAWS`] random servers and then scans all of them.
     #[inline]
     pub fn draw_where(
         &self,
         gate: bool,
         stream: &mut Stream,
-        is_in: impl Fn(u32) -> bool,
-    ) -> Option<u32> {
-        let is_in = |server| self.is_eligible(server, gate) && is_in(server);
+        predicate: impl Fn(u32) -> bool,
+        ) -> Option<u32> {
+        let accepts = |server| self.is_eligible(server, gate) && predicate(server);
         for _ in 0..BLIND_DRAWS {
             let server = self.draw(stream);
-            if is_in(server) {
+            if accepts(server) {
                 return Some(server);
             }
         }
-        self.draw_by_scan(stream, is_in)
+        self.draw_by_scan(stream, accepts)
     }
 
-    /// A uniformly random available server with this property, with one random number. O(available servers).
+    /// Draws uniformly among the available servers that `accepts`, using one random number.
+    /// O(available servers).
     #[cold]
-    fn draw_by_scan(&self, stream: &mut Stream, is_in: impl Fn(u32) -> bool) -> Option<u32> {
+    fn draw_by_scan(&self, stream: &mut Stream, accepts: impl Fn(u32) -> bool) -> Option<u32> {
         let all = self
             .pool
             .map_or_else(|| self.view.recent(self.oldest_live), |pool| &pool.members);
-        let passing = || all.iter().copied().filter(|&server| is_in(server));
+        let passing = || all.iter().copied().filter(|&server| accepts(server));
         debug_assert!(
-            self.servers().filter(|&server| is_in(server)).eq(passing()),
-            "one is missed"
+            self.servers().filter(|&server| accepts(server)).eq(passing()),
+            "the list of recently seen servers is incomplete"
         );
         let count = passing().count();
         (count > 0)
@@ -349,22 +388,23 @@ impl<'a> Candidates<'a> {
     }
 }
 
-/// Draws one of these in proportion to their weights, with one random number.
+/// Draws one item in proportion to its weight, using one random number. Returns `None` if no weight
+/// is positive.
 pub fn draw_weighted<T>(
     weighted: impl Iterator<Item = (T, f64)> + Clone,
     stream: &mut Stream,
 ) -> Option<T> {
     let weighted = weighted.filter(|&(_, weight)| weight > 0.0);
     let total = weighted.clone().map(|(_, weight)| weight).sum::<f64>();
-    let mut left = stream.random::<f64>() * total;
+    let mut remaining = stream.random::<f64>() * total;
     let mut last = None;
     for (item, weight) in weighted {
         last = Some(item);
-        left -= weight;
-        if left < 0.0 {
+        remaining -= weight;
+        if remaining < 0.0 {
             break;
         }
     }
-    // `left` may stay positive by a rounding error.
+    // If rounding keeps `remaining` from becoming negative, the last item is returned.
     last
 }

@@ -1,20 +1,17 @@
-//! Plausibility checks: what is wrong with a heartbeat, and what the load balancer does about it.
+//! Plausibility checks for heartbeats, enabled by `[trust]` in a scenario.
 //!
-//! | flaw | sign | effect |
-//! |---|---|---|
-//! | [`Flaw::NoSlots`] | capacity 0 | rejected |
-//! | [`Flaw::BadLatency`] | latency negative, not a number, or above an hour | the previous latency stays |
-//! | [`Flaw::TooActive`] | more requests in service than slots | none |
-//! | [`Flaw::TooLoaded`] | load above slots and queue of the server | load cut to that |
-//! | [`Flaw::Late`] | version below the known one | ignored; normal where the network reorders |
-//! | [`Flaw::TwoFaced`] | the known version with other content | the first stays |
-//! | [`Flaw::FarOff`] | latency far from the load balancer's own measurement | a strike |
+//! [`Flaw`] lists what can be wrong with a heartbeat and how the load balancer reacts.
 //!
-//! A plausible latency takes a strike back. From `strikes` strikes until none is left, the load balancer uses its
-//! own measurement instead: the time from request to response without the mean network delay, and its own
-//! requests in flight as load. Latencies are compared after `min_answers` responses, and once per response at most:
-//! old measurements say nothing about a server that has been idle. The latency used instead decays like reported
-//! ones (`heartbeat.latency_decay`), so that the server is tried again and can end its quarantine.
+//! A reported latency that is far from the load balancer's own measurement is a *strike*, and a
+//! plausible one removes a strike. A server that reaches `strikes` strikes is quarantined until it
+//! has none left. During quarantine, the load balancer replaces the reported latency with its
+//! measured response time minus the mean network delay, and the reported load with its own
+//! in-flight count.
+//!
+//! Latencies are compared only after `min_answers` responses, and at most once per response,
+//! because old measurements say nothing about a server that has been idle. The measured latency
+//! decays like a reported one (`heartbeat.latency_decay`), so that a quarantined server is tried
+//! again and can be released.
 
 use super::ServerState;
 use crate::base::rng::mix;
@@ -24,148 +21,169 @@ use crate::messages::Report;
 use crate::policy::fleet::Fleet;
 
 settings! {
-    /// Reports that cannot be true, and what becomes of a server that sends many. A mean with weight 0.1 of
-    /// exponential latencies strays by a quarter of itself: a factor of 4 is out of its reach on either side, and
-    /// three times in a row all the more.
+    /// Settings of the plausibility checks for heartbeats.
+    ///
+    /// The defaults make false quarantines unlikely. A moving average of exponential latencies with
+    /// weight 0.1 has a standard deviation of about 25% of its mean, so it rarely differs by a
+    /// factor of 4, let alone three times in a row.
     #[derive(Copy)]
     pub struct TrustConfig {
-        /// A report is far off when its latency differs by more than this factor from the node's own measurement.
-        /// Without [trust] every report is believed. Higher: only gross lies are noticed.
+        /// A heartbeat is implausible if its latency differs from the load balancer's own
+        /// measurement by more than this factor. Without [trust], every heartbeat is believed.
         "factor" => factor: f64 = 4.0, above(1.0).to(1_000_000.0), "4";
-        /// Answers a node must have seen before it compares. More: slower, fewer false accusations.
+        /// Responses that a load balancer must receive from a server before it checks the reported
+        /// latency. A higher value detects false reports later but raises fewer false alarms.
         "min_answers" => min_answers: u32 = 10, count(1..).of("responses");
-        /// So many reports far off, less those that were not, and the server is quarantined. More: slower, fewer false
-        /// accusations.
+        /// Number of strikes at which a server is quarantined. Each implausible heartbeat adds a
+        /// strike, and each plausible one removes a strike.
         "strikes" => strikes: u32 = 3, count(1..=255).of("reports");
-        /// Weight of a new answer in the node's own measurement. Higher: quicker and noisier.
+        /// Weight of a new response in the load balancer's moving average of latency. A higher
+        /// value reacts faster but is noisier.
         "alpha" => alpha: f64 = 0.1, above(0.0).to(1.0);
     }
 }
 
+/// A way in which a heartbeat can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Flaw {
+    /// The capacity is 0. The heartbeat is rejected.
     NoSlots,
+    /// The latency is negative, NaN or above one hour. The previous latency is kept.
     BadLatency,
+    /// More requests are in service than the capacity allows. This is only counted.
     TooActive,
+    /// The load exceeds the server's capacity plus its queue limit. It is capped at that sum.
     TooLoaded,
+    /// The version is lower than the known one. The heartbeat is ignored. This is normal if the
+    /// network reorders messages.
     Late,
+    /// The version equals the known one but the content differs. The first heartbeat is kept.
     TwoFaced,
+    /// The latency is far from the load balancer's own measurement. The server gets a strike.
     FarOff,
 }
 
+/// Number of variants of [`Flaw`].
 pub const FLAWS: usize = 7;
 
-const LATENCY_NS_MAX: f32 = 3_600.0 * SECOND as f32;
+/// The highest valid reported latency: one hour.
+const MAX_LATENCY_NS: f32 = 3_600.0 * SECOND as f32;
 
+/// Checks the heartbeats that one load balancer receives, and quarantines servers whose reports are
+/// implausible.
 #[derive(Clone, Debug)]
 pub struct Inspector {
     config: TrustConfig,
-    fleet: Fleet,
-    servers: Vec<Record>,
-    /// Number of flawed heartbeats, by [`Flaw`].
+    context: Fleet,
+    servers: Vec<ServerRecord>,
+    /// Number of flawed heartbeats, indexed by [`Flaw`].
     pub counts: [u64; FLAWS],
-    /// How often a server was put into quarantine.
+    /// Number of times that a server was quarantined.
     pub quarantines: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Record {
-    /// Mean of the load balancer's own measurements.
-    own_ns: f32,
+struct ServerRecord {
+    /// Moving average of the response times that the load balancer measured.
+    measured_ns: f32,
     responses: u32,
-    /// Hash of the newest heartbeat.
-    payload: u32,
-    /// Time of the last response [quanta].
-    answered: u32,
+    /// Hash of the newest heartbeat's content.
+    content_hash: u32,
+    /// When the last response arrived.
+    last_response_quantum: u32,
     strikes: u8,
     quarantined: bool,
-    /// A response has arrived since the last comparison.
-    fresh: bool,
+    /// Whether a response has arrived since the last latency check.
+    has_new_response: bool,
 }
 
 impl Inspector {
-    pub fn new(fleet: &Fleet, config: TrustConfig) -> Self {
-        let servers = vec![Record::default(); fleet.servers as usize];
+    /// Creates a checker with no measurements.
+    pub fn new(context: &Fleet, config: TrustConfig) -> Self {
+        let servers = vec![ServerRecord::default(); context.servers as usize];
         Self {
             config,
-            fleet: fleet.clone(),
+            context: context.clone(),
             servers,
             counts: [0; FLAWS],
             quarantines: 0,
         }
     }
 
-    /// The latency to use, after a heartbeat sent in the quantum `now`, for a server in quarantine.
+    /// Returns the latency to use instead of the reported one if `server` is quarantined, decayed
+    /// to the quantum `now`.
     pub fn own_latency_ns(&self, server: u32, now: u32) -> Option<f32> {
         let record = &self.servers[server as usize];
-        let faded = self.fleet.latency_decay_ns.map_or(1.0, |decay_ns| {
-            let decay_quanta = decay_ns as f64 / self.fleet.ticks.quantum_ns as f64;
-            libm::exp(-f64::from(now.saturating_sub(record.answered)) / decay_quanta)
+        let decay = self.context.latency_decay_ns.map_or(1.0, |decay_ns| {
+            let decay_quanta = decay_ns as f64 / self.context.ticks.quantum_ns as f64;
+            libm::exp(-f64::from(now.saturating_sub(record.last_response_quantum)) / decay_quanta)
         });
         record
             .quarantined
-            .then_some((f64::from(record.own_ns) * faded) as f32)
+            .then_some((f64::from(record.measured_ns) * decay) as f32)
     }
 
-    /// A response has arrived at `at_ns`, `took_ns` after its request was sent.
+    /// Records a response that arrived at `at_ns`, `took_ns` after its request was sent.
     pub fn measure(&mut self, server: u32, at_ns: Nanos, took_ns: Nanos) {
         let record = &mut self.servers[server as usize];
-        let inside_ns = (took_ns as f32 - self.fleet.round_trip_ns as f32).max(1.0);
-        record.own_ns = if record.responses == 0 {
-            inside_ns
+        let at_server_ns = (took_ns as f32 - self.context.round_trip_ns as f32).max(1.0);
+        record.measured_ns = if record.responses == 0 {
+            at_server_ns
         } else {
-            record.own_ns + self.config.alpha as f32 * (inside_ns - record.own_ns)
+            record.measured_ns + self.config.alpha as f32 * (at_server_ns - record.measured_ns)
         };
         record.responses = record.responses.saturating_add(1);
-        record.answered = (at_ns / self.fleet.ticks.quantum_ns) as u32;
-        record.fresh = true;
+        record.last_response_quantum = (at_ns / self.context.ticks.quantum_ns) as u32;
+        record.has_new_response = true;
     }
 
     fn count(&mut self, flaw: Flaw) {
         self.counts[flaw as usize] += 1;
     }
 
-    /// Checks a heartbeat that is newer than `before`. Returns it, possibly changed, unless it is rejected.
-    pub(super) fn inspect(&mut self, report: &Report, before: &ServerState) -> Option<Report> {
-        if report.capacity == 0 {
+    /// Checks a heartbeat that is newer than the state `before`. Returns it with invalid values
+    /// corrected, or `None` if it is rejected.
+    pub(super) fn inspect(&mut self, heartbeat: &Report, before: &ServerState) -> Option<Report> {
+        if heartbeat.capacity == 0 {
             self.count(Flaw::NoSlots);
             return None;
         }
-        let mut amended = *report;
-        if (0.0..=LATENCY_NS_MAX).contains(&report.latency_ns) {
-            self.compare(report);
+        let mut amended = *heartbeat;
+        if (0.0..=MAX_LATENCY_NS).contains(&heartbeat.latency_ns) {
+            self.check_latency(heartbeat);
         } else {
             self.count(Flaw::BadLatency);
             amended.latency_ns = before.latency_ns;
         }
-        if report.active > report.capacity {
+        if heartbeat.active > heartbeat.capacity {
             self.count(Flaw::TooActive);
         }
-        let room = self.fleet.rooms[report.server as usize];
-        if u32::from(report.load) > room {
+        let max_load = self.context.rooms[heartbeat.server as usize];
+        if u32::from(heartbeat.load) > max_load {
             self.count(Flaw::TooLoaded);
-            amended.load = room.min(u32::from(u16::MAX)) as u16;
+            amended.load = max_load.min(u32::from(u16::MAX)) as u16;
         }
-        self.servers[report.server as usize].payload = payload(report);
+        self.servers[heartbeat.server as usize].content_hash = content_hash(heartbeat);
         Some(amended)
     }
 
-    fn compare(&mut self, report: &Report) {
+    /// Compares the reported latency with the measured one, and adds or removes a strike.
+    fn check_latency(&mut self, heartbeat: &Report) {
         let TrustConfig {
             factor,
             min_answers,
             strikes,
             ..
         } = self.config;
-        let record = &mut self.servers[report.server as usize];
-        // Latency 0: the server has not completed a request.
-        if record.responses < min_answers || !record.fresh || report.latency_ns == 0.0 {
+        let record = &mut self.servers[heartbeat.server as usize];
+        // A latency of 0 means that the server has not completed a request yet.
+        if record.responses < min_answers || !record.has_new_response || heartbeat.latency_ns == 0.0 {
             return;
         }
-        record.fresh = false;
+        record.has_new_response = false;
         let factor = factor as f32;
-        if report.latency_ns > record.own_ns * factor || report.latency_ns * factor < record.own_ns
+        if heartbeat.latency_ns > record.measured_ns * factor || heartbeat.latency_ns * factor < record.measured_ns
         {
             record.strikes = record.strikes.saturating_add(1).min(strikes as u8);
             if u32::from(record.strikes) == strikes && !record.quarantined {
@@ -179,17 +197,18 @@ impl Inspector {
         }
     }
 
-    /// Counts a heartbeat that is not newer than the known `version`.
-    pub(super) fn turn_away(&mut self, report: &Report, version: u32) {
-        if report.version < version {
+    /// Counts the flaw, if any, of a heartbeat that is not newer than the known `version`.
+    pub(super) fn turn_away(&mut self, heartbeat: &Report, version: u32) {
+        if heartbeat.version < version {
             self.count(Flaw::Late);
-        } else if payload(report) != self.servers[report.server as usize].payload {
+        } else if content_hash(heartbeat) != self.servers[heartbeat.server as usize].content_hash {
             self.count(Flaw::TwoFaced);
         }
     }
 }
 
-fn payload(report: &Report) -> u32 {
+/// Hashes the content of a heartbeat, to detect different heartbeats with the same version.
+fn content_hash(heartbeat: &Report) -> u32 {
     let Report {
         load,
         active,
@@ -198,7 +217,7 @@ fn payload(report: &Report) -> u32 {
         latency_ns,
         sent_quantum,
         ..
-    } = *report;
+    } = *heartbeat;
     let counts = u64::from(load) | u64::from(active) << 16 | u64::from(capacity) << 32;
     let rest = u64::from(latency_ns.to_bits()) | u64::from(sent_quantum) << 32;
     (mix(mix(counts | (stage as u64) << 48) ^ rest) >> 32) as u32

@@ -1,14 +1,18 @@
-//! What one load balancer knows about the servers, from heartbeats: always slightly out of date.
+//! A load balancer's view: what it knows about the servers from their heartbeats. The view is
+//! always slightly out of date.
 //!
-//! Merging: of two heartbeats of a server, the one with the larger version wins. So merging is the maximum
-//! of a total order: commutative, associative and idempotent. Late and repeated heartbeats change nothing.
+//! Of two heartbeats from a server, the one with the higher version wins. Merging therefore takes
+//! the maximum of a total order, which is commutative, associative and idempotent. Late and
+//! duplicate heartbeats change nothing.
+//!
+//! Heartbeat times are counted in *quanta*, the control steps of the simulation (see [`Ticks`]).
 
-pub mod barred; // servers that must not be used
-mod candidates; // what a policy sees
-pub mod inspector; // implausible heartbeats
-pub mod news; // merges that need more than the fast path
-pub mod pool; // subsets of the servers
-pub mod sets; // priority levels or zones, and their shares of the requests
+pub mod barred;
+mod candidates;
+pub mod inspector;
+pub mod news;
+pub mod pool;
+pub mod sets;
 
 pub use candidates::{BLIND_DRAWS, Candidates, Outlook, SlowStart, draw_weighted};
 
@@ -27,87 +31,99 @@ use barred::{BARRED, Barred, KNOWN_AT_START};
 use news::News;
 use pool::Pool;
 
-/// The known state of one server: its newest heartbeat, and this load balancer's own requests there.
-/// 16 bytes: comparing two servers reads two cache lines.
+/// What a load balancer knows about one server: its newest heartbeat and the local in-flight count.
+///
+/// The struct is kept to 16 bytes so that comparing two servers reads only two cache lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ServerState {
-    /// When the heartbeat was sent, by the server's clock [quanta]; [`barred::BARRED`] while the server
-    /// must not be used ([`View::stamp`] has the true value).
+    /// When the heartbeat was sent, in quanta by the server's clock. While the server is blocked,
+    /// this is [`blocklist::BLOCKED`] and [`View::sent_quantum`] returns the true value.
     pub sent_quantum: u32,
+    /// The mean latency that the server reported, or 0 if it has not completed a request.
     pub latency_ns: f32,
-    /// Requests of this load balancer in flight to the server.
+    /// Number of requests that this load balancer has in flight to the server. It is always exact.
     pub own: u32,
-    /// Reported load; if the view corrects loads, without this load balancer's own share.
+    /// The reported load. If the view corrects loads, this load balancer's in-flight requests at
+    /// the time of the merge are subtracted, which leaves the load from other load balancers.
     pub others: u16,
+    /// Number of requests that the server can process concurrently, as reported.
     pub capacity: u16,
 }
 
 impl ServerState {
-    /// As reported. With `own_sends`, the reported load includes this load balancer's `own` requests.
+    /// Creates the state from a heartbeat. With `corrects_load`, `in_flight` is subtracted from the
+    /// reported load.
     #[inline]
-    fn new(report: &Report, own: u32, own_sends: bool) -> Self {
-        let counted = if own_sends { own } else { 0 };
-        Self {
-            sent_quantum: report.sent_quantum,
-            latency_ns: report.latency_ns,
-            own,
-            others: u32::from(report.load).saturating_sub(counted) as u16,
-            capacity: report.capacity,
+    fn new(heartbeat: &Report, in_flight: u32, corrects_load: bool) -> Self {
+    let counted = if corrects_load { in_flight } else { 0 };
+    Self {
+    sent_quantum: heartbeat.sent_quantum,
+    latency_ns: heartbeat.latency_ns,
+    own: in_flight,
+            others: u32::from(heartbeat.load).saturating_sub(counted) as u16,
+            capacity: heartbeat.capacity,
         }
     }
 
-    /// The reported load, with `own_sends` corrected by this load balancer's own requests.
-    pub const fn load(&self, own_sends: bool) -> u32 {
-        self.others as u32 + if own_sends { self.own } else { 0 }
+    /// Returns the estimated number of requests at the server. `corrects_load` must equal
+    /// [`View::corrects_load`]; policies can call [`Candidates::load`] instead.
+    pub const fn load(&self, corrects_load: bool) -> u32 {
+        self.others as u32 + if corrects_load { self.own } else { 0 }
     }
 
-    pub const fn has_room(&self, own_sends: bool) -> bool {
-        self.load(own_sends) < self.capacity as u32
+    /// Returns whether the estimated [`load`](Self::load) is below the server's capacity.
+    pub const fn has_room(&self, corrects_load: bool) -> bool {
+        self.load(corrects_load) < self.capacity as u32
     }
 }
 
+/// One load balancer's knowledge of all servers.
 #[derive(Component, Clone, Debug)]
 pub struct View {
+    /// The known state of each server.
     pub states: ByServer<ServerState>,
-    /// Version of the newest heartbeat, 0 before the first. A column of its own: selections never read it.
+    /// The version of each server's newest heartbeat, or 0 before the first. It is stored apart
+    /// from `states` because selections never read it.
     pub versions: ByServer<u32>,
     barred: Barred,
     news: News,
-    /// The subset of servers this load balancer uses; `None`: all.
+    /// The subset of servers that this load balancer uses, or `None` if it uses all.
     pool: Option<Pool>,
-    /// How often the servers to select from have changed: `pool` or `reach`.
+    /// Number of times that `subset` or `id_limit` has changed.
     pool_changes: u32,
-    /// Ids from here on belong to servers that autoscalers may add and that are not yet known.
+    /// IDs at or above this belong to servers that autoscalers may add and that are not yet known.
     reach: u32,
-    /// A server has joined the subset.
+    /// Whether a server has joined the subset since [`View::take_subset_grew`] was last called.
     widened: bool,
-    /// See [`View::recent`].
+    /// Cached result of [`View::recently_seen`].
     recent: OnceLock<Vec<u32>>,
-    /// Number of changes of anything but the own requests.
+    /// Number of changes to the known states, excluding requests that were sent or have ended.
     changes: u64,
-    /// Correct reported loads by the load balancer's own requests since.
+    /// Whether reported loads are corrected for the requests that this load balancer has sent and
+    /// completed since the heartbeat.
     pub own_sends: bool,
-    /// Servers report their load.
+    /// Whether servers send heartbeats.
     has_reports: bool,
 }
 
-/// Which heartbeats are too old at a moment within one tick.
+/// The cutoff below which heartbeats have timed out. It is precomputed for one tick, so that a
+/// selection needs no division.
 #[derive(Clone, Copy, Debug)]
 pub struct Freshness {
-    /// Above [`barred::BARRED`], always.
+    /// The oldest quantum whose heartbeats count. Always greater than [`blocklist::BLOCKED`].
     oldest_live: u32,
-    /// After this moment heartbeats of `oldest_live` are too old as well.
+    /// After this time, heartbeats from `oldest_live` have timed out as well.
     until_ns: Nanos,
 }
 
 impl Freshness {
-    /// No heartbeat is too old.
+    /// A cutoff under which no heartbeat times out.
     pub const ALL: Self = Self {
         oldest_live: KNOWN_AT_START,
         until_ns: Nanos::MAX,
     };
 
-    /// For the tick that starts at `start_ns`.
+    /// Returns the cutoff for the tick that starts at `start_ns`.
     pub fn new(ticks: &Ticks, start_ns: Nanos, timeout_ns: Nanos) -> Self {
         let oldest_live = ticks
             .quantum_from(start_ns.saturating_sub(timeout_ns))
@@ -119,43 +135,45 @@ impl Freshness {
         }
     }
 
-    /// At the start of a quantum.
-    pub fn on_boundary(fleet: &Fleet, quantum: u64) -> Self {
+    /// Returns the cutoff at the start of `quantum`.
+    pub fn on_boundary(context: &Fleet, quantum: u64) -> Self {
         Self::new(
-            &fleet.ticks,
-            quantum * fleet.ticks.quantum_ns,
-            fleet.silence_ns,
+            &context.ticks,
+            quantum * context.ticks.quantum_ns,
+            context.silence_ns,
         )
     }
 
-    /// Makes it hold at a later moment.
+    /// Advances the cutoff, if necessary, so that it is valid at the later time `at_ns`.
     #[inline]
-    pub fn renew(&mut self, fleet: &Fleet, at_ns: Nanos) {
+    pub fn renew(&mut self, context: &Fleet, at_ns: Nanos) {
         if at_ns > self.until_ns {
-            *self = Self::new(&fleet.ticks, at_ns, fleet.silence_ns);
+            *self = Self::new(&context.ticks, at_ns, context.silence_ns);
         }
     }
 
-    /// The oldest quantum whose heartbeats still count at `at_ns`. A heartbeat exactly one timeout old counts.
+    /// Returns the oldest quantum whose heartbeats still count at `at_ns`. A heartbeat that is
+    /// exactly one timeout old counts.
     pub const fn oldest_live(&self, at_ns: Nanos) -> u32 {
         self.oldest_live + (at_ns > self.until_ns) as u32
     }
 }
 
-/// Views of more servers do not fit into the second-level cache.
+/// The largest view, in servers, that fits into the CPU's L2 cache. Larger views are prefetched.
 pub const TOUCH_SERVERS: usize = 4_096;
 
 impl View {
-    /// Knows the configured servers, all idle, unless `discovery` says otherwise.
-    pub fn new(fleet: &Fleet, own_sends: bool) -> Self {
-        let mut view = Self::empty(fleet, own_sends);
-        let known = if fleet.knows_configured {
-            fleet.configured
+    /// Creates the view at the start of a run. It knows the initial servers and considers them
+    /// idle, unless the scenario's `discovery` settings require a heartbeat first.
+    pub fn new(context: &Fleet, own_sends: bool) -> Self {
+        let mut view = Self::empty(context, own_sends);
+        let known = if context.knows_configured {
+            context.configured
         } else {
             0
         };
         view.barred.unknown -= known;
-        for (server, &capacity) in (0..known).map(ServerId).zip(&*fleet.limits) {
+        for (server, &capacity) in (0..known).map(ServerId).zip(&*context.limits) {
             let sent_quantum = KNOWN_AT_START;
             view.states[server] = ServerState {
                 sent_quantum,
@@ -166,78 +184,79 @@ impl View {
         view
     }
 
-    /// Knows no server.
-    pub fn empty(fleet: &Fleet, own_sends: bool) -> Self {
+    /// Creates a view that knows no server.
+    pub fn empty(context: &Fleet, own_sends: bool) -> Self {
         Self {
-            states: ByServer::new(&fleet.places, fleet.servers, ServerState::default()),
-            versions: ByServer::new(&fleet.places, fleet.servers, 0),
+            states: ByServer::new(&context.places, context.servers, ServerState::default()),
+            versions: ByServer::new(&context.places, context.servers, 0),
             barred: Barred {
-                unknown: fleet.servers,
+                unknown: context.servers,
                 ..Barred::default()
             },
-            news: News::new(fleet),
+            news: News::new(context),
             pool: None,
             pool_changes: 0,
-            reach: fleet.planned,
+            reach: context.planned,
             widened: false,
             recent: OnceLock::new(),
             changes: 0,
             own_sends,
-            has_reports: fleet.has_reports,
+            has_reports: context.has_reports,
         }
     }
 
-    /// Loads into the cache what the merge of `reports` will read, if the view is too large for it. Returns whether
-    /// it is.
+    /// Loads into the CPU cache the data that merging `heartbeats` will read, if the view is too
+    /// large to stay cached. Returns whether it prefetched.
     #[inline]
-    pub fn touch_ahead(&self, reports: &[Report]) -> bool {
-        let far_apart = self.states.len() > TOUCH_SERVERS && !self.states.is_by_phase();
-        if far_apart {
-            let touch = |sum, report: &Report| {
-                let server = ServerId(report.server);
+    pub fn touch_ahead(&self, heartbeats: &[Report]) -> bool {
+        let is_scattered = self.states.len() > TOUCH_SERVERS && !self.states.is_by_phase();
+        if is_scattered {
+            let touch = |sum, heartbeat: &Report| {
+                let server = ServerId(heartbeat.server);
                 sum ^ self.versions[server] ^ self.states[server].sent_quantum
             };
-            std::hint::black_box(reports.iter().fold(0, touch));
+            std::hint::black_box(heartbeats.iter().fold(0, touch));
         }
-        far_apart
+        is_scattered
     }
 
-    /// Merges a heartbeat; false if it changes nothing.
+    /// Merges a heartbeat. Returns `false` if it is outdated or rejected as implausible.
     #[expect(
         clippy::inline_always,
         reason = "a call per heartbeat costs time, and there are many callers"
     )]
     #[inline(always)]
-    pub fn merge(&mut self, report: &Report) -> bool {
-        let place = self.states.place(ServerId(report.server));
+    pub fn merge(&mut self, heartbeat: &Report) -> bool {
+        let index = self.states.place(ServerId(heartbeat.server));
         self.changes += 1;
-        let version = self.versions.at(place);
-        if report.version <= *version {
-            return self.turn_away(report);
+        let version = self.versions.at(index);
+        if heartbeat.version <= *version {
+            return self.turn_away(heartbeat);
         }
-        let version_before = std::mem::replace(version, report.version);
-        let state = self.states.at(place);
+        let version_before = std::mem::replace(version, heartbeat.version);
+        let state = self.states.at(index);
         let before = *state;
-        *state = ServerState::new(report, before.own, self.own_sends);
-        // `BARRED` is below the floor too.
-        if before.sent_quantum < self.news.floor || report.stage != Stage::Serving {
-            return self.merge_closely(report, version_before, &before);
+        *state = ServerState::new(heartbeat, before.own, self.own_sends);
+        // `BLOCKED` is below every threshold, so blocked servers also take the slow path.
+        if before.sent_quantum < self.news.floor || heartbeat.stage != Stage::Serving {
+            return self.merge_closely(heartbeat, version_before, &before);
         }
         true
     }
 
-    /// Servers whose newest heartbeat is older than `oldest_live`, and that nothing else speaks against. O(servers).
+    /// Returns the servers that are not blocked but whose newest heartbeat is older than
+    /// `oldest_live`. O(servers).
     pub fn silent(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
-        let is_silent = move |stamp: u32| stamp != BARRED && stamp < oldest_live;
+        let has_timed_out = move |sent_quantum: u32| sent_quantum != BARRED && sent_quantum < oldest_live;
         let servers = self
             .states
             .iter()
-            .filter(move |(_, state)| is_silent(state.sent_quantum));
+            .filter(move |(_, state)| has_timed_out(state.sent_quantum));
         servers.map(|(server, _)| server)
     }
 
-    /// All servers whose newest heartbeat is not older than `oldest_live`, and perhaps some others, in order of ids. They are
-    /// sought once in a control step.
+    /// Returns, in ID order, a superset of the servers whose newest heartbeat is not older than
+    /// `oldest_live`. The list is computed at most once per control step.
     fn recent(&self, oldest_live: u32) -> &[u32] {
         self.recent.get_or_init(|| {
             let is_recent = |&id: &u32| self.states[ServerId(id)].sent_quantum >= oldest_live;
@@ -245,28 +264,33 @@ impl View {
         })
     }
 
+    /// Returns the number of changes to the known states, excluding requests that were sent or have
+    /// ended.
     pub const fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Ids of known servers are below it. It is the number of all servers unless there are autoscalers.
+    /// Returns an exclusive upper bound on the IDs of known servers. Without autoscalers, this is
+    /// the total number of servers.
     #[inline]
     pub const fn reach(&self) -> u32 {
         self.reach
     }
 
+    /// Returns the estimated number of requests at a server with this state.
     pub fn load(&self, state: &ServerState) -> u32 {
         state.load(self.own_sends)
     }
 
-    /// A server has room for one more request than it reported.
+    /// Lowers the server's estimated load by one, so that it appears to have room for one more
+    /// request than it reported.
     pub fn count_room(&mut self, server: ServerId) {
         self.changes += 1;
         let state = &mut self.states[server];
         state.others = state.others.saturating_sub(1);
     }
 
-    /// A request of this load balancer begins or ends to be at a server. Returns the state of that.
+    /// Counts a request as sent to `server` (`begins`) or as ended. Returns the server's new state.
     #[inline]
     pub fn count_own(&mut self, server: ServerId, begins: bool) -> ServerState {
         let state = &mut self.states[server];
@@ -274,20 +298,25 @@ impl View {
         *state
     }
 
-    /// A request begins or ends to wait for its retry on this server, which counts it meanwhile. The policy must be told.
+    /// Starts (`begins`) or stops counting a request as in flight while it waits for a retry on the
+    /// same server. The caller must pass the returned state to the policy.
     pub fn hold(&mut self, server: ServerId, begins: bool) -> ServerState {
         self.changes += 1;
         self.count_own(server, begins)
     }
 
-    /// Counts a change, for a policy that is told of a server without one, or later. It compares the number of changes with that of
-    /// what it was told: one too many would hide another change.
+    /// Counts a change and returns the server's state. Call this before notifying the policy about
+    /// a server that did not just change.
+    ///
+    /// A policy detects missed changes by comparing the view's change count with the number of
+    /// notifications. A notification without a counted change would hide a missed one.
     pub fn announce(&mut self, server: ServerId) -> ServerState {
         self.changes += 1;
         self.states[server]
     }
 
-    /// A server rejected a request: it counts as full until its next heartbeat, if there are any.
+    /// Records that `server` rejected a request, so that it counts as full until its next
+    /// heartbeat. Without heartbeats, the load is left unchanged.
     pub fn mark_full(&mut self, server: ServerId) {
         self.changes += 1;
         if !self.has_reports {
@@ -306,18 +335,19 @@ mod tests {
     use crate::policy::tests;
     use proptest::prelude::*;
 
-    /// Of one server, with `own` requests in flight.
-    fn view(own: u32, own_sends: bool) -> View {
+    /// Returns a view of one server with `in_flight` local requests.
+    fn view(in_flight: u32, own_sends: bool) -> View {
         let mut view = View {
             own_sends,
             ..tests::view(1, 4)
         };
-        view.states[ServerId(0)].own = own;
+        view.states[ServerId(0)].own = in_flight;
         view
     }
 
-    /// The version decides the content. The server's clock is wrong: it must not decide which is newer.
-    fn report(version: u32) -> Report {
+    /// Returns a heartbeat whose content is derived from its version. Its send time is random, as
+    /// if the server's clock were wrong, because only the version may decide which is newer.
+    fn heartbeat(version: u32) -> Report {
         let bits = crate::base::rng::mix(u64::from(version));
         Report {
             version,
@@ -333,35 +363,35 @@ mod tests {
         #[test]
         fn merge_is_commutative_associative_and_idempotent(
             versions in proptest::collection::vec(1_u32..20, 1..12),
-            own in 0_u32..6,
+            in_flight in 0_u32..6,
             own_sends: bool,
         ) {
             let merged = |versions: &[u32]| {
-                let mut view = view(own, own_sends);
+                let mut view = view(in_flight, own_sends);
                 for &version in versions {
-                    view.merge(&report(version));
+                    view.merge(&heartbeat(version));
                 }
                 (view.states[ServerId(0)], view.versions[ServerId(0)])
             };
             let newest = *versions.iter().max().unwrap();
             let expected = merged(&[newest]);
-            prop_assert_eq!(expected.0.sent_quantum, report(newest).sent_quantum);
+            prop_assert_eq!(expected.0.sent_quantum, heartbeat(newest).sent_quantum);
             prop_assert_eq!(merged(&versions), expected);
             prop_assert_eq!(merged(&[&versions[..], &versions].concat()), expected);
         }
     }
 
     #[test]
-    fn own_requests_correct_the_load_and_a_rejection_fills_the_server() {
+    fn local_requests_correct_the_load_and_a_rejection_marks_the_server_full() {
         for (own_sends, expected) in [(true, [5, 7, 2]), (false, [5, 5, 5])] {
             let mut view = view(3, own_sends);
             view.merge(&Report {
                 load: 5,
                 capacity: 9,
-                ..report(1)
+                ..heartbeat(1)
             });
-            for (own, expected) in [3, 5, 0].into_iter().zip(expected) {
-                view.states[ServerId(0)].own = own;
+            for (in_flight, expected) in [3, 5, 0].into_iter().zip(expected) {
+                view.states[ServerId(0)].own = in_flight;
                 assert_eq!(view.load(&view.states[ServerId(0)]), expected);
             }
             view.mark_full(ServerId(0));

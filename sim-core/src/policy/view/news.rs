@@ -1,8 +1,10 @@
-//! Merges that need more than the fast path: heartbeats of servers that were unavailable, and all heartbeats
-//! where the scenario asks for it.
+//! The slow path of merging, and the log that it writes for failure detection.
 //!
-//! Such a merge records what was known before. The records are read once per control step, by server. Only the
-//! first record of a server counts: of two heartbeats that arrive together, the older one may come second.
+//! A heartbeat takes the slow path if its server was unavailable, if it announces that the server
+//! is draining or leaving, or if plausibility checks are enabled. The slow path records what was
+//! known before the merge, and the records are consumed once per control step. Only the first
+//! record of each server is kept, so that the result does not depend on the order in which
+//! simultaneous heartbeats are merged.
 
 use super::barred::{Bar, KNOWN_AT_START, Reasons};
 use super::inspector::Inspector;
@@ -11,44 +13,49 @@ use crate::base::ids::ServerId;
 use crate::messages::{Report, Stage};
 use crate::policy::fleet::Fleet;
 
-/// What is known of a server, in a record before the merge.
+/// What the view knew about a server, usually just before a heartbeat was merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heard {
+    /// The server that the record describes.
     pub server: ServerId,
-    /// Why it was not in use.
+    /// Why the server was blocked, if it was.
     pub reasons: Reasons,
-    /// When the previous heartbeat was sent [quanta].
+    /// When the previous heartbeat was sent, in quanta.
     pub stamp: u32,
-    /// Version of the previous heartbeat, 0: none.
+    /// The version of the previous heartbeat, or 0 if there was none.
     pub version: u32,
 }
 
+/// The state of a view's slow merge path.
 #[derive(Clone, Debug)]
 pub struct News {
-    /// A merge is recorded if the previous heartbeat is older; `u32::MAX`: always. Above [`super::barred::BARRED`].
+    /// A merge takes the slow path if the previous heartbeat was sent before this quantum.
+    /// `u32::MAX` sends every merge there. Always greater than [`super::blocklist::BLOCKED`].
     pub(super) floor: u32,
-    heard: Vec<Heard>,
+    records: Vec<Heard>,
     inspector: Option<Box<Inspector>>,
 }
 
 impl News {
-    pub fn new(fleet: &Fleet) -> Self {
+    /// Creates an empty log, with a plausibility checker if the scenario has `[trust]`.
+    pub fn new(context: &Fleet) -> Self {
         Self {
-            floor: if fleet.trust.is_some() {
+            floor: if context.trust.is_some() {
                 u32::MAX
             } else {
                 KNOWN_AT_START
             },
-            heard: Vec::new(),
-            inspector: fleet
+            records: Vec::new(),
+            inspector: context
                 .trust
-                .map(|trust| Box::new(Inspector::new(fleet, trust))),
+                .map(|trust| Box::new(Inspector::new(context, trust))),
         }
     }
 }
 
 impl View {
-    /// Starts a control step: merges are recorded if the previous heartbeat is older than `oldest_live`.
+    /// Starts a control step. From now on, a merge is logged if the server's previous heartbeat is
+    /// older than `oldest_live`.
     pub fn listen(&mut self, oldest_live: u32) {
         self.recent.take();
         if self.news.floor != u32::MAX {
@@ -56,14 +63,15 @@ impl View {
         }
     }
 
-    /// Takes the records of the control step, one per server, in the order of servers.
+    /// Removes and returns the first record of each server since the last call, in ID order.
     pub fn take_heard(&mut self) -> Vec<Heard> {
-        let mut heard = std::mem::take(&mut self.news.heard);
-        heard.sort_by_key(|record| record.server);
-        heard.dedup_by_key(|record| record.server);
-        heard
+        let mut records = std::mem::take(&mut self.news.records);
+        records.sort_by_key(|record| record.server);
+        records.dedup_by_key(|record| record.server);
+        records
     }
 
+    /// Returns what the view currently knows about `server`, in the form of a log record.
     pub fn known_state(&self, server: ServerId) -> Heard {
         let Bar { stamp, reasons } = self.bar_at(server, self.states[server].sent_quantum);
         Heard {
@@ -74,78 +82,84 @@ impl View {
         }
     }
 
+    /// Returns whether [`Self::take_merge_records`] would return any records.
     pub const fn has_heard(&self) -> bool {
-        !self.news.heard.is_empty()
+        !self.news.records.is_empty()
     }
 
+    /// Returns the plausibility checker for modification, if checks are enabled.
     pub fn inspector(&mut self) -> Option<&mut Inspector> {
         self.news.inspector.as_deref_mut()
     }
 
+    /// Returns the plausibility checker, if checks are enabled.
     pub fn inspected(&self) -> Option<&Inspector> {
         self.news.inspector.as_deref()
     }
 
-    /// Perfect information: takes over the true state of a server.
+    /// Overwrites a server's known state with its true state, regardless of versions. Scenarios
+    /// with perfect information (`view.oracle`) use this instead of heartbeats.
     #[inline]
-    pub fn see(&mut self, report: &Report, up: bool) {
-        let server = ServerId(report.server);
+    pub fn see(&mut self, heartbeat: &Report, is_up: bool) {
+        let server = ServerId(heartbeat.server);
         self.versions[server] = 0;
-        self.merge(report);
-        if up {
+        self.merge(heartbeat);
+        if is_up {
             self.unbar(server, Reasons::DOWN);
         } else {
             self.bar(server, Reasons::DOWN);
         }
     }
 
-    /// The rest of a merge that is recorded; false if the heartbeat is rejected. `before` and `version` are
-    /// what [`View::merge`] has replaced.
+    /// Completes and logs a merge that [`View::merge`] began. `version` and `before` are the values
+    /// that it replaced. If the heartbeat is implausible, restores them and returns `false`.
     #[cold]
     #[inline(never)]
     pub(super) fn merge_closely(
         &mut self,
-        report: &Report,
+        heartbeat: &Report,
         version: u32,
         before: &ServerState,
     ) -> bool {
-        let server = ServerId(report.server);
+        let server = ServerId(heartbeat.server);
         let Bar { stamp, reasons } = self.bar_at(server, before.sent_quantum);
-        let mut report = *report;
+        let mut heartbeat = *heartbeat;
         if let Some(inspector) = &mut self.news.inspector {
-            let Some(amended) = inspector.inspect(&report, before) else {
+            let Some(amended) = inspector.inspect(&heartbeat, before) else {
                 self.states[server] = *before;
                 self.versions[server] = version;
                 return false;
             };
-            report = amended;
+            heartbeat = amended;
         }
-        self.news.heard.push(Heard {
+        self.news.records.push(Heard {
             server,
             reasons,
             stamp,
             version,
         });
-        let mut state = ServerState::new(&report, before.own, self.own_sends);
+        let mut state = ServerState::new(&heartbeat, before.own, self.own_sends);
         if let Some(inspector) = &self.news.inspector
-            && let Some(own_ns) = inspector.own_latency_ns(report.server, report.version)
+            && let Some(measured_ns) = inspector.own_latency_ns(heartbeat.server, heartbeat.version)
         {
-            let own = before.own.min(u32::from(u16::MAX)) as u16;
-            (state.latency_ns, state.others) = (own_ns, if self.own_sends { 0 } else { own });
+            // The server is quarantined: use local measurements instead of its reports.
+            let in_flight = before.own.min(u32::from(u16::MAX)) as u16;
+            (state.latency_ns, state.others) = (measured_ns, if self.own_sends { 0 } else { in_flight });
         }
         self.states[server] = state;
-        if !reasons.is_empty() || report.stage != Stage::Serving {
-            self.merge_barred(&report, reasons);
+        if !reasons.is_empty() || heartbeat.stage != Stage::Serving {
+            self.merge_barred(&heartbeat, reasons);
         }
         true
     }
 
-    /// A heartbeat that is not newer than what is known.
+    /// Handles a heartbeat that is not newer than the known one. Always returns `false`, the result
+    /// of [`View::merge`] for this case.
     #[cold]
-    pub(super) fn turn_away(&mut self, report: &Report) -> bool {
-        let version = self.held(ServerId(report.server));
+    pub(super) fn turn_away(&mut self, heartbeat: &Report) -> bool {
+        let version = self.held(ServerId(heartbeat.server));
         if let (Some(inspector), Some(version)) = (&mut self.news.inspector, version) {
-            inspector.turn_away(report, version);
+            inspector.turn_away(heartbeat, version);
         }
         false
     }

@@ -1,30 +1,36 @@
-//! Subsets: the load balancer knows the servers of its pool only.
+//! Subsetting: restricts a load balancer to some of the servers.
 //!
-//! A server outside the pool is unknown, and its version is `SHUT`, above that of any heartbeat: so merging
-//! ignores its heartbeats without a further test.
+//! A server outside the subset is unknown. Its version is set to `OUTSIDE_SUBSET`, which is higher
+//! than that of any heartbeat, so merging ignores its heartbeats without an extra check.
 
 use super::View;
 use crate::base::ids::ServerId;
 use crate::base::rng::{Rng, Stream, below};
 
+/// The servers that a load balancer, or the policy of one set, selects from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pool {
-    /// Server ids; in the order of the circle, if there is one.
+    /// Server IDs, in ring order if there is a `slice`.
     pub members: Vec<u32>,
+    /// The load balancer's part of the server ring, if subsets use a deterministic aperture.
     pub(crate) slice: Option<Slice>,
 }
 
-/// A slice of a circle on which each server has a piece of equal length.
+/// An arc of a ring on which every server occupies a segment of equal length.
+///
+/// Lengths are in units of `1 / nodes` of a segment, which keeps them whole numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slice {
-    /// Length of a piece; the unit of all lengths is `1 / nodes` of it.
-    pub(crate) piece: u64,
-    /// Start of the slice in its first piece.
-    pub(crate) from: u64,
+    /// Length of one server's segment.
+    pub(crate) segment: u64,
+    /// Offset of the arc's start within its first segment.
+    pub(crate) offset: u64,
+    /// Length of the arc.
     pub(crate) length: u64,
 }
 
 impl Pool {
+    /// Creates a subset of the first `size` of `servers`, sorted by ID.
     pub(crate) fn of(mut servers: Vec<u32>, size: usize) -> Self {
         servers.truncate(size);
         servers.sort_unstable();
@@ -34,80 +40,85 @@ impl Pool {
         }
     }
 
-    /// The slice of one of `nodes` load balancers, which covers at least `aperture` servers.
-    pub(crate) fn slice(circle: &[u32], node: u32, nodes: u32, aperture: u32) -> Self {
-        let servers = circle.len() as u64;
+    /// Creates the subset of load balancer `node` out of `nodes`: an arc of `ring` that covers at
+    /// least `aperture` servers.
+    pub(crate) fn slice(ring: &[u32], node: u32, nodes: u32, aperture: u32) -> Self {
+        let servers = ring.len() as u64;
         if servers == 0 {
             return Self::default();
         }
-        let piece = u64::from(nodes);
-        let parts = (u64::from(aperture) * piece).div_ceil(servers).min(piece);
-        let (begin, length) = (u64::from(node) * servers, parts * servers);
+        let segment = u64::offset(nodes);
+        let parts = (u64::offset(aperture) * segment).div_ceil(servers).min(segment);
+        let (begin, length) = (u64::offset(node) * servers, parts * servers);
         let slice = Slice {
-            piece,
-            from: begin % piece,
+            segment,
+            offset: begin % segment,
             length,
         };
-        // A slice of the whole circle ends in the piece it begins in.
-        let pieces = (slice.from + length).div_ceil(piece).min(servers);
-        let first = begin / piece;
-        let member = |step: u64| circle[((first + step) % servers) as usize];
+        // An arc that covers the whole ring ends in its first segment; list that server once.
+        let segments = (slice.offset + length).div_ceil(segment).min(servers);
+        let first = begin / segment;
+        let member = |step: u64| ring[((first + step) % servers) as usize];
         Self {
-            members: (0..pieces).map(member).collect(),
+            members: (0..segments).map(member).collect(),
             slice: Some(slice),
         }
     }
 
-    /// A random server; one on the border of a slice in proportion to its part of it.
+    /// Draws a random member. A server at the end of an arc is drawn in proportion to the part of
+    /// its segment that the arc covers.
     pub fn draw(&self, stream: &mut Stream) -> u32 {
         let members = self.members.len();
-        let place = match self.slice {
+        let position = match self.slice {
             None => below(stream, members as u32) as usize,
             Some(Slice {
-                piece,
-                from,
+                segment,
+                offset,
                 length,
             }) => {
-                let point = (u128::from(stream.next_u64()) * u128::from(length)) >> 64;
-                ((from + point as u64) / piece) as usize % members
+                let point = (u128::offset(stream.next_u64()) * u128::offset(length)) >> 64;
+                ((offset + point as u64) / segment) as usize % members
             }
         };
-        self.members[place]
+        self.members[position]
     }
 }
 
-/// In place of the version of a server outside the pool.
-const SHUT: u32 = u32::MAX;
+/// The version that is stored for a server outside the subset.
+const OUTSIDE_SUBSET: u32 = u32::MAX;
 
 impl View {
-    /// Whether a server is outside the pool.
+    /// Returns whether `server` is outside this load balancer's subset.
     pub fn is_shut(&self, server: ServerId) -> bool {
-        self.versions[server] == SHUT
+        self.versions[server] == OUTSIDE_SUBSET
     }
 
-    /// The version of the newest heartbeat, 0 before the first; `None` outside the pool.
+    /// Returns the version of the server's newest heartbeat (0 before the first), or `None` if the
+    /// server is outside the subset.
     pub fn held(&self, server: ServerId) -> Option<u32> {
         Some(self.versions[server]).filter(|_| !self.is_shut(server))
     }
 
-    /// Adds one to the count of every server of the pool, if there is one.
+    /// Increments `counts[server]` for each server in the subset. Does nothing without a subset.
     pub fn count_pool(&self, counts: &mut [u64]) {
         for &server in self.pool.iter().flat_map(|pool| &pool.members) {
             counts[server as usize] += 1;
         }
     }
 
-    /// Whether a server has joined the pool since the last call.
+    /// Returns whether a server has joined the subset since the last call.
     pub const fn take_widened(&mut self) -> bool {
         std::mem::replace(&mut self.widened, false)
     }
 
-    /// Changes the pool. Returns the servers that left and those that joined, in order of ids.
-    /// The former are forgotten, the latter unknown until their next heartbeat. O(servers).
-    pub fn narrow(&mut self, pool: Pool) -> (Vec<ServerId>, Vec<ServerId>) {
+    /// Replaces the subset. Returns the servers that left and those that joined, each in ID order.
+    ///
+    /// The view forgets the servers that left. Those that joined are unknown until their next
+    /// heartbeat. O(servers).
+    pub fn narrow(&mut self, subset: Pool) -> (Vec<ServerId>, Vec<ServerId>) {
         let servers = self.states.len() as u32;
         let mut is_member = vec![false; servers as usize];
-        pool.members
+        subset.members
             .iter()
             .for_each(|&server| is_member[server as usize] = true);
         let (mut left, mut joined) = (Vec::new(), Vec::new());
@@ -119,14 +130,14 @@ impl View {
                 }
                 (false, false) => {
                     self.forget(server);
-                    self.versions[server] = SHUT;
+                    self.versions[server] = OUTSIDE_SUBSET;
                     left.push(server);
                 }
                 _ => {}
             }
         }
         self.widened |= !joined.is_empty();
-        self.pool = Some(pool);
+        self.pool = Some(subset);
         self.pool_changes += 1;
         (left, joined)
     }

@@ -1,57 +1,66 @@
-//! Sets of servers, and how a load balancer shares its requests out among them.
+//! Sets of servers, and how a load balancer splits its requests among them.
 //!
-//! The sets are either **priority levels** (tiers), by Envoy's rule. The health of a tier is
-//! `min(1, overprovisioning * healthy / all)`. Tiers take load in order, each as much as its health; if all healths sum to
-//! less than 1, they are scaled up. Only then, a tier with a smaller share of healthy servers than the panic threshold
-//! *panics*: it uses all its servers. If all tiers panic, load is split by the number of servers. Envoy counts in whole per
-//! cent: shares differ by up to one per cent per tier.
+//! **Priority levels** follow Envoy's rule. The health of a level is `min(1, overprovisioning *
+//! healthy / total)`. Levels take traffic in order, each up to its health. If the healths sum to
+//! less than 1, they are scaled up, and a level whose fraction of healthy servers is below the
+//! panic threshold *panics*: it uses all of its servers. If all levels panic, traffic is split by
+//! server count. Envoy computes in whole percent, so its shares differ from these by up to one
+//! percentage point per level.
 //!
-//! Or they are **zones**, by a [`ZoneRule`]. Where a rule says that zones do not count, each healthy server gets the same.
+//! **Zones** follow a [`ZoneRule`]. Whenever a rule does not apply, zones are ignored and every
+//! healthy server gets the same share.
 
 use std::sync::Arc;
 
 use crate::document::prelude::*;
 
-/// Names of zones with a weight each.
+/// Pairs of zone name and weight.
 pub type ZoneWeights = Vec<(String, f64)>;
 
 settings! {
-    /// Which zones a load balancer sends its requests to.
+    /// How a load balancer splits its requests among zones. Its *local* zone is the one it runs in.
     pub enum ZoneRule {
-        /// All servers alike.
+        /// Ignore zones and treat all servers alike.
         "all" => All;
-        /// Its own zone while that has a healthy server (Kubernetes, AWS NLB).
+        /// Use only the local zone while it has a healthy server (Kubernetes, AWS NLB).
         "own" => Own;
-        /// Its own zone, and some servers of others if it has too few (Kubernetes topology-mode: Auto).
+        /// Use the local zone, plus some servers of other zones if it has too few (Kubernetes
+        /// `topology-mode: Auto`).
         "hints" => Hints;
-        /// Its own zone, as far as the zone's share of the servers reaches its share of the load balancers (Envoy).
+        /// Use the local zone as far as its share of the servers covers its share of the load
+        /// balancers (Envoy's zone-aware routing).
         "proportional" => Proportional {
-            /// With fewer healthy servers in the fleet, zones do not count. Higher: small fleets send across zones.
+            /// Ignore zones while the fleet has fewer healthy servers than this.
             "min_servers" => min_servers: u32 = 6, count(..).of("servers");
         };
-        /// Its own zone while enough of that is healthy (Istio).
+        /// Use the local zone while enough of its servers are healthy (Istio).
         "failover" => Failover {
-            /// The zone keeps all its requests while this many times its healthy servers are all of them. Higher: more
-            /// stays when servers fail.
+            /// The local zone keeps all of its requests while its fraction of healthy servers times
+            /// this factor is at least 1. Below that, a proportional share fails over to other
+            /// zones.
             "overprovisioning" => overprovisioning: f64 = 1.4, at_least(1.0).to(100.0);
         };
-        /// Its own zone, and servers of others while that is busy (Linkerd's HAZL).
+        /// Use the local zone, and add servers of other zones while it is busy (Linkerd's HAZL).
         "load_band" => LoadBand {
-            /// With fewer requests inside a server of the zone, on the mean, servers of other zones are given up. Higher:
-            /// less crosses.
+            /// Stop using servers of other zones, one at a time, while the mean number of requests
+            /// per local server is below this.
             "low" => low: f64 = 0.8, at_least(0.0).to(1e6).of("requests");
-            /// With more, servers of other zones are added one by one. Higher: less crosses, and a busy zone stays busy.
+            /// Add servers of other zones, one at a time, while the mean number of requests per
+            /// local server is above this.
             "high" => high: f64 = 2.0, above(0.0).to(1e6).of("requests");
         };
-        /// Fixed shares: of a zone that is named, the weights of the zones that get its requests (Istio's distribute).
+        /// Fixed traffic shares: for each source zone, the weights of the zones that receive its
+        /// requests (Istio's `distribute`).
         "shares" => Shares(shares: Vec<(String, ZoneWeights)> = example(), Within("{ ZONE = { ZONE = weight } }", ByName(ByName(at_least(0.0)))), "required");
-        /// The same from everywhere, whoever is healthy: a version and its canary behind a route (VirtualService, HTTPRoute). What
-        /// goes to a zone without a healthy server fails.
+        /// Fixed weights that apply to all load balancers regardless of server health, as for a
+        /// canary behind a VirtualService or HTTPRoute. Requests for a zone without a healthy
+        /// server fail.
         "weights" => Weights(weights: ZoneWeights = example().remove(0).1, Within("{ ZONE = weight }", ByName(at_least(0.0))), "required");
         => Self::check;
     }
 }
 
+/// Returns the example value of the `shares` rule.
 fn example() -> Vec<(String, ZoneWeights)> {
     vec![(
         "a".to_owned(),
@@ -59,114 +68,130 @@ fn example() -> Vec<(String, ZoneWeights)> {
     )]
 }
 
-/// Which set each server is in, and how the sets share the requests.
+/// The division of servers into sets, and the rule that splits requests among them.
 #[derive(Clone, Debug)]
 pub struct ServerSets {
-    /// By id.
+    /// The set of each server, indexed by server ID.
     pub of: Arc<[u8]>,
+    /// What the sets are and how they share requests.
     pub rule: SetRule,
 }
 
+/// The meaning of the sets in [`ServerSets`].
 #[derive(Clone, Debug)]
 pub enum SetRule {
+    /// The sets are priority levels, with the preferred level first.
     Tiers {
+        /// Factor by which a level's fraction of healthy servers is multiplied to get its health.
         overprovisioning: f64,
-        /// Share of healthy servers below which a tier panics.
+        /// Fraction of healthy servers below which a level panics.
         panic: f64,
     },
+    /// The sets are zones.
     Zones(ZoneRule, Zones),
-    /// The first set reads prompts, the second one writes answers: each request visits both.
+    /// The first set runs the prefill phase of LLM requests and the second the decode phase. Each
+    /// request visits both.
     Roles,
 }
 
-/// Where servers and load balancers are.
+/// The zones of all servers and load balancers. A zone is identified by its index in `names`.
 #[derive(Clone, Debug)]
 pub struct Zones {
+    /// The name of each zone.
     pub names: Arc<[String]>,
     /// The zone of each server.
     pub of_servers: Arc<[u8]>,
     /// The zone of each load balancer.
     pub of_nodes: Arc<[u8]>,
-    /// How many load balancers are up in each zone, from a quantum on. The first entry is for the start.
+    /// Pairs of a quantum and the number of running load balancers per zone from then on, in time
+    /// order. The first entry is for the start of the run.
     pub up: Arc<[(u64, Vec<u32>)]>,
 }
 
 impl Zones {
-    /// Load balancers that are up, by zone.
+    /// Returns the number of running load balancers in each zone during `quantum`.
     pub fn nodes_up(&self, quantum: u64) -> &[u32] {
         let next = self.up.partition_point(|&(from, _)| from <= quantum);
         &self.up[next - 1].1
     }
 }
 
-/// The set to select from.
+/// Restricts a selection to one set of servers.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
+    /// The set of each server, indexed by server ID.
     pub of: &'a [u8],
+    /// The set to select from.
     pub set: u8,
-    /// All its servers may be used, healthy or not.
+    /// Whether the set is in panic mode, in which unhealthy servers may be used too.
     pub panics: bool,
-    /// Announced changes of the servers of other sets.
+    /// Number of view changes that were passed to the policies of other sets.
     pub elsewhere: u64,
 }
 
+/// The server counts of one set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SetState {
+    /// Number of available servers.
     pub healthy: u32,
+    /// Number of known servers that are not draining or leaving, healthy or not.
     pub all: u32,
 }
 
+/// The traffic that one set receives.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Share {
-    /// Of the requests.
+    /// Fraction of the requests, from 0 to 1.
     pub share: f64,
+    /// Whether the set is in panic mode, in which unhealthy servers may be used too.
     pub panics: bool,
 }
 
-/// Splits the requests among tiers. The shares sum to 1, unless there are no servers.
-pub fn share_out(tiers: &[SetState], overprovisioning: f64, panic: f64) -> Vec<Share> {
-    let healthy = |tier: &SetState| {
-        if tier.all == 0 {
+/// Splits the requests among priority levels. The shares sum to 1 unless there are no servers.
+pub fn share_out(levels: &[SetState], overprovisioning: f64, panic_threshold: f64) -> Vec<Share> {
+    let healthy = |level: &SetState| {
+        if level.all == 0 {
             0.0
         } else {
-            f64::from(tier.healthy) / f64::from(tier.all)
+            f64::from(level.healthy) / f64::from(level.all)
         }
     };
-    let health = |tier: &SetState| (overprovisioning * healthy(tier)).min(1.0);
-    let total = tiers.iter().map(health).sum::<f64>().min(1.0);
-    let panics = |tier: &SetState| total < 1.0 && healthy(tier) < panic;
-    let is_by_number = total == 0.0 || tiers.iter().all(panics);
-    let all: u32 = tiers.iter().map(|tier| tier.all).sum();
-    let mut left = 1.0_f64;
-    let take = |tier: &SetState| {
-        let by_number = f64::from(tier.all) / f64::from(all.max(1));
-        let share = if is_by_number {
-            by_number
+    let health = |level: &SetState| (overprovisioning * healthy(level)).min(1.0);
+    let total = levels.iter().map(health).sum::<f64>().min(1.0);
+    let panics = |level: &SetState| total < 1.0 && healthy(level) < panic_threshold;
+    let is_by_count = total == 0.0 || levels.iter().all(panics);
+    let all: u32 = levels.iter().map(|level| level.all).sum();
+    let mut remaining = 1.0_f64;
+    let take = |level: &SetState| {
+        let by_count = f64::from(level.all) / f64::from(all.max(1));
+        let share = if is_by_count {
+            by_count
         } else {
-            left.min(health(tier) / total)
+            remaining.min(health(level) / total)
         };
-        left -= share;
+        remaining -= share;
         Share {
             share,
-            panics: panics(tier),
+            panics: panics(level),
         }
     };
-    tiers.iter().map(take).collect()
+    levels.iter().map(take).collect()
 }
 
-/// What a load balancer knows when it shares its requests out among zones.
+/// The inputs from which a [`ZoneRule`] splits requests. Slices are indexed by zone.
 #[derive(Clone, Copy, Debug)]
 pub struct Situation<'a> {
-    /// Names of the zones.
+    /// The name of each zone.
     pub names: &'a [String],
+    /// The server counts of each zone.
     pub servers: &'a [SetState],
-    /// Load balancers that are up, by zone.
+    /// Number of running load balancers in each zone.
     pub nodes: &'a [u32],
-    /// Those that are up and others.
+    /// Total number of load balancers, running or not.
     pub nodes_all: u32,
     /// The zone of this load balancer.
     pub home: usize,
-    /// Servers of other zones that a load band has added.
+    /// Number of servers in other zones that the `load_band` rule currently uses.
     pub borrowed: u32,
 }
 
@@ -179,10 +204,10 @@ impl ZoneRule {
         }
     }
 
-    /// The share of each zone. They sum to 1, unless no server is healthy.
-    pub fn share_out(&self, at: &Situation<'_>) -> Vec<f64> {
-        let weights = self.weights(at).unwrap_or_else(|| {
-            at.servers
+    /// Returns each zone's share of the requests. The shares sum to 1 unless no server is healthy.
+    pub fn share_out(&self, state: &Situation<'_>) -> Vec<f64> {
+        let weights = self.weights(state).unwrap_or_else(|| {
+            state.servers
                 .iter()
                 .map(|zone| f64::from(zone.healthy))
                 .collect()
@@ -194,24 +219,25 @@ impl ZoneRule {
             .collect()
     }
 
-    /// `None`: zones do not count.
-    fn weights(&self, at: &Situation<'_>) -> Option<Vec<f64>> {
-        let Situation { servers, home, .. } = *at;
+    /// Returns the relative weight of each zone, or `None` if zones should be ignored.
+    fn weights(&self, state: &Situation<'_>) -> Option<Vec<f64>> {
+        let Situation { servers, home, .. } = *state;
         let all = servers
             .iter()
             .fold(SetState::default(), |all, zone| SetState {
                 healthy: all.healthy + zone.healthy,
                 all: all.all + zone.all,
             });
-        let own = servers[home];
+        let local = servers[home];
         let others = SetState {
-            healthy: all.healthy - own.healthy,
-            all: all.all - own.all,
+            healthy: all.healthy - local.healthy,
+            all: all.all - local.all,
         };
-        // Nobody plans for a load balancer that leaves last, unless servers are left there.
-        let is_planned = own.healthy > 0 || at.nodes[home] > 0;
-        // Other zones share their part by the number of healthy servers.
-        let divided = |inside: f64, outside: f64| {
+        // The last load balancer of a zone no longer counts as running while it drains. Unless the
+        // zone still has servers, the rules below have no plan for it.
+        let is_planned = local.healthy > 0 || state.nodes[home] > 0;
+        // The `outside` weight is divided among the other zones by their healthy servers.
+        let split_weights = |inside: f64, outside: f64| {
             let each = outside / f64::from(others.healthy.max(1));
             let weight = |zone: &SetState| f64::from(zone.healthy) * each;
             let mut weights: Vec<f64> = servers.iter().map(weight).collect();
@@ -219,85 +245,90 @@ impl ZoneRule {
             weights
         };
         match self {
-            Self::Own if own.healthy > 0 => Some(divided(1.0, 0.0)),
-            Self::Hints if is_planned => hints(at, all.healthy)
-                .map(|least| divided(own.healthy.into(), least.saturating_sub(own.healthy).into())),
+            Self::Own if local.healthy > 0 => Some(split_weights(1.0, 0.0)),
+            Self::Hints if is_planned => servers_required_by_hints(state, all.healthy)
+                .map(|required| split_weights(local.healthy.into(), required.saturating_sub(local.healthy).into())),
             Self::Proportional { min_servers } if is_planned && all.healthy >= *min_servers => {
-                proportional(at)
+                proportional_weights(state)
             }
             Self::Failover { overprovisioning } => {
-                let shares = share_out(&[own, others], *overprovisioning, 0.0);
-                Some(divided(shares[0].share, shares[1].share))
+                let shares = share_out(&[local, others], *overprovisioning, 0.0);
+                Some(split_weights(shares[0].share, shares[1].share))
             }
-            Self::LoadBand { .. } if own.healthy > 0 => Some(divided(
-                own.healthy.into(),
-                at.borrowed.min(others.healthy).into(),
+            Self::LoadBand { .. } if local.healthy > 0 => Some(split_weights(
+                local.healthy.into(),
+                state.borrowed.min(others.healthy).into(),
             )),
             Self::Shares(shares) => {
-                let (_, to) = shares.iter().find(|(from, _)| *from == at.names[home])?;
-                let zones = at.names.iter().zip(servers);
-                Some(zones.map(|(name, zone)| fixed(to, name, *zone)).collect())
+                let (_, to) = shares.iter().find(|(from, _)| *from == state.names[home])?;
+                let zones = state.names.iter().zip(servers);
+                Some(zones.map(|(name, zone)| locality_weight(to, name, *zone)).collect())
             }
-            Self::Weights(to) => Some(at.names.iter().map(|name| weight(to, name)).collect()),
+            Self::Weights(to) => Some(state.names.iter().map(|name| weight(to, name)).collect()),
             _ => None,
         }
     }
 }
 
-/// Topology hints of Kubernetes: how many servers the own zone needs at least, a fifth fewer than its share. `None` if there
-/// are not enough for all zones: then the hints are off.
-fn hints(at: &Situation<'_>, healthy: u32) -> Option<u32> {
-    let up: u32 = at.nodes.iter().sum();
-    let least = |nodes: u32| {
+/// Returns how many servers the local zone needs under Kubernetes topology hints: its proportional
+/// share, allowing for 20% overload. Returns `None` if there are not enough servers for all zones,
+/// which turns the hints off.
+fn servers_required_by_hints(state: &Situation<'_>, healthy: u32) -> Option<u32> {
+    let up: u32 = state.nodes.iter().sum();
+    let required = |nodes: u32| {
         (10 * u64::from(nodes) * u64::from(healthy)).div_ceil(12 * u64::from(up.max(1))) as u32
     };
-    let all: u32 = at.nodes.iter().map(|&nodes| least(nodes)).sum();
-    let is_on = healthy as usize >= at.nodes.len() && all <= healthy;
-    is_on.then(|| least(at.nodes[at.home]))
+    let all: u32 = state.nodes.iter().map(|&nodes| required(nodes)).sum();
+    let is_on = healthy as usize >= state.nodes.len() && all <= healthy;
+    is_on.then(|| required(state.nodes[state.home]))
 }
 
-/// Envoy's zone aware routing: what the own zone has too few servers for goes where there are more than enough.
-fn proportional(at: &Situation<'_>) -> Option<Vec<f64>> {
-    let up: u32 = at.nodes.iter().sum();
-    let healthy = at.servers.iter().map(|zone| zone.healthy).sum();
+/// Implements Envoy's zone-aware routing. Traffic for which the local zone has too few servers goes
+/// to the zones that have a surplus. Returns `None` if fewer than half of the load balancers are
+/// running.
+fn proportional_weights(state: &Situation<'_>) -> Option<Vec<f64>> {
+    let up: u32 = state.nodes.iter().sum();
+    let healthy = state.servers.iter().map(|zone| zone.healthy).sum();
     let share = |part: u32, all: u32| f64::from(part) / f64::from(all.max(1));
-    if 2 * up < at.nodes_all {
+    if 2 * up < state.nodes_all {
         return None;
     }
-    let shares = at.servers.iter().zip(at.nodes);
+    let shares = state.servers.iter().zip(state.nodes);
     let shares = shares.map(|(zone, &nodes)| (share(zone.healthy, healthy), share(nodes, up)));
     let shares: Vec<(f64, f64)> = shares.collect();
-    let (servers, nodes) = shares[at.home];
-    let stays = if servers >= nodes {
+    let (servers, nodes) = shares[state.home];
+    let local_share = if servers >= nodes {
         1.0
     } else {
         servers / nodes
     };
-    let room = shares
+    let surplus = shares
         .iter()
         .map(|(servers, nodes)| (servers - nodes).max(0.0));
-    let all_room: f64 = room.clone().sum();
-    let mut weights: Vec<f64> = room
-        .map(|room| {
-            if stays < 1.0 {
-                (1.0 - stays) * room / all_room
+    let total_surplus: f64 = surplus.clone().sum();
+    let mut weights: Vec<f64> = surplus
+        .map(|surplus| {
+            if local_share < 1.0 {
+                (1.0 - local_share) * surplus / total_surplus
             } else {
                 0.0
             }
         })
         .collect();
-    weights[at.home] = stays;
+    weights[state.home] = local_share;
     Some(weights)
 }
 
+/// Returns the weight of the zone `name`, or 0 if it is not listed.
 fn weight(to: &ZoneWeights, name: &str) -> f64 {
     to.iter()
         .find(|(zone, _)| zone == name)
         .map_or(0.0, |(_, weight)| *weight)
 }
 
-/// A fixed weight, less the part of the zone that is not healthy: Envoy's rule for weighted localities.
-fn fixed(to: &ZoneWeights, name: &str, zone: SetState) -> f64 {
+/// Returns a zone's configured weight, scaled by its health with Envoy's default overprovisioning
+/// factor of 1.4. This is Envoy's rule for weighted localities.
+fn locality_weight(to: &ZoneWeights, name: &str, zone: SetState) -> f64 {
     weight(to, name) * (1.4 * f64::from(zone.healthy) / f64::from(zone.all.max(1))).min(1.0)
 }
 
@@ -305,14 +336,15 @@ fn fixed(to: &ZoneWeights, name: &str, zone: SetState) -> f64 {
 mod tests {
     use super::*;
 
-    /// Rows of `sets.toml`.
+    /// Returns the rows of one array in `sets.toml`.
     fn toml<T: serde::de::DeserializeOwned>(name: &str) -> T {
         let tables: toml::Table = include_str!("sets.toml").parse().expect("TOML");
         tables[name].clone().try_into().expect("rows")
     }
 
-    /// Source: Envoy's documentation of priorities and of the panic threshold. Two rows of a table there (50 % and
-    /// 60 %; 25 % and 100 %) omit the overprovisioning of 1.4 that its other rows and its code have.
+    /// Source: Envoy's documentation of priority levels and the panic threshold. Two rows of its
+    /// table (50% and 60%; 25% and 100%) omit the overprovisioning factor of 1.4 that the other
+    /// rows and the code apply.
     #[test]
     fn shares_are_those_that_envoy_documents() {
         let rows: Vec<(Vec<u32>, Vec<u32>, usize)> = toml("priorities");
@@ -322,11 +354,11 @@ mod tests {
                 .map(|&healthy| SetState { healthy, all: 100 })
                 .collect();
             let shares = share_out(&tiers, 1.4, 0.5);
-            let found: Vec<_> = shares
+            let actual: Vec<_> = shares
                 .iter()
                 .map(|s| (s.share * 100.0).round() as u32)
                 .collect();
-            assert_eq!(found, percents, "{healthy:?}");
+            assert_eq!(actual, percents, "{healthy:?}");
             assert_eq!(
                 shares.iter().filter(|share| share.panics).count(),
                 panicking,
@@ -365,9 +397,9 @@ mod tests {
     fn hints_go_on_and_off_as_a_fleet_grows() {
         let names = ["a", "b", "c"].map(str::to_owned);
         let is_off = |servers: &u32| {
-            let of_zones = [servers + 2, servers + 1, *servers].map(|sum| sum / 3);
-            let (servers, nodes) = (&zones(of_zones, of_zones)[..], &[1; 3]);
-            let at = Situation {
+            let per_zone = [servers + 2, servers + 1, *servers].map(|sum| sum / 3);
+            let (servers, nodes) = (&zones(per_zone, per_zone)[..], &[1; 3]);
+            let state = Situation {
                 names: &names,
                 servers,
                 nodes,
@@ -375,7 +407,7 @@ mod tests {
                 home: 0,
                 borrowed: 0,
             };
-            ZoneRule::Hints.share_out(&at)[0] < 1.0
+            ZoneRule::Hints.share_out(&state)[0] < 1.0
         };
         assert_eq!(
             (2..100).filter(is_off).collect::<Vec<_>>(),
@@ -383,7 +415,8 @@ mod tests {
         );
     }
 
-    /// Source: Envoy's and Istio's code and documents, and Kubernetes' rule of `trafficDistribution`.
+    /// Source: the code and documentation of Envoy and Istio, and `trafficDistribution` in
+    /// Kubernetes.
     #[test]
     fn zones_share_requests_as_in_the_real_systems() {
         type Row = (String, [u32; 3], [u32; 3], [u32; 3], usize, [u32; 3]);
@@ -392,7 +425,7 @@ mod tests {
         for (rule, nodes, healthy, all, home, expected) in rows {
             let rule = ZoneRule::named(&rule).expect("a rule");
             let (servers, nodes_all) = (&zones(healthy, all)[..], 3);
-            let at = Situation {
+            let state = Situation {
                 names: &names,
                 servers,
                 nodes: &nodes,
@@ -401,7 +434,7 @@ mod tests {
                 borrowed: 4,
             };
             let percents = rule
-                .share_out(&at)
+                .share_out(&state)
                 .into_iter()
                 .map(|share| (share * 100.0).round() as u32);
             assert_eq!(
