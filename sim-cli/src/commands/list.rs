@@ -233,13 +233,15 @@ fn system(system: &System) -> Entry {
         version,
         usual,
         settings,
-        levels: [typical, plain, checks],
+        typical_settings,
+        plain_settings,
+        health_check_settings,
     } = system;
     let mut text = format!("\n{name}: {title} {version}\n{}", settings_table(settings));
     for (level, settings) in [
-        (&**usual, typical),
-        ("plain = true: only a list of servers", plain),
-        ("with health_checks", checks),
+        (&**usual, typical_settings),
+        ("plain = true: only a list of servers", plain_settings),
+        ("with health_checks", health_check_settings),
     ] {
         if !settings.is_empty() {
             let _ = write!(text, "{level}\n{}", settings_table(settings));

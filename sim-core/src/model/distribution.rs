@@ -75,44 +75,38 @@ settings! {
 
     /// A distribution of one-way network delays. The minimum must be positive because it limits the
     /// length of the engine's ticks.
-    //
-    // `NetworkConfig` adapts the key descriptions to other links by replacing phrases in them, such
-    // as "node to server". Keep those phrases in sync.
     pub enum DelayDistribution {
         /// Every message takes the same time.
         "constant" => Constant {
-            /// One-way delay, node to server. A higher value means longer ticks, and views are
-            /// older.
+            /// One-way delay of every message. A higher value allows longer ticks, which makes the
+            /// simulation run faster.
             "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above 0", TIME), "required: constant 500us";
         };
         /// A uniform distribution between `min` and `max`.
         "uniform" => Uniform {
-            /// Minimum one-way delay, node to server. A higher value allows longer ticks, which
-            /// makes the simulation run faster.
+            /// Minimum one-way delay. A higher value allows longer ticks, which makes the
+            /// simulation run faster.
             "min" => min_ns: Nanos = 400 * MICROSECOND, Within("above 0", TIME), "required";
-            /// Maximum one-way delay, node to server. With a higher value, latency grows and views
-            /// are older.
+            /// Maximum one-way delay.
             "max" => max_ns: Nanos = 600 * MICROSECOND, Within("at least min", TIME), "required";
         };
         /// `min` plus an exponentially distributed time.
         "exponential" => Exponential {
-            /// Mean one-way delay, node to server, including `min`. With a higher value, latency
-            /// grows and views are older.
+            /// Mean one-way delay, including `min`.
             "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above min", TIME), "required";
-            /// Minimum one-way delay, node to server; the rest is exponential. A higher value
-            /// allows longer ticks, which makes the simulation run faster.
+            /// Minimum one-way delay; the rest is exponential. A higher value allows longer ticks,
+            /// which makes the simulation run faster.
             "min" => min_ns: Nanos = 100 * MICROSECOND, Within("above 0", TIME), "required";
         };
         /// `min` plus a log-normally distributed time.
         "lognormal" => Lognormal {
-            /// Mean one-way delay, node to server, including `min`. With a higher value, latency
-            /// grows and views are older.
+            /// Mean one-way delay, including `min`.
             "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above min", TIME), "required";
-            /// Coefficient of variation of the delay above `min`, node to server. A higher value
-            /// reorders more messages.
+            /// Coefficient of variation of the delay above `min`. A higher value reorders more
+            /// messages.
             "cv" => cv: f64 = 0.5, above(0.0).to(1000.0), "required";
-            /// Minimum one-way delay, node to server; the rest is log-normal. A higher value allows
-            /// longer ticks, which makes the simulation run faster.
+            /// Minimum one-way delay; the rest is log-normal. A higher value allows longer ticks,
+            /// which makes the simulation run faster.
             "min" => min_ns: Nanos = 100 * MICROSECOND, Within("above 0", TIME), "required";
         };
         => Self::check;

@@ -259,7 +259,8 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
             quantiles: quantiles.clone(),
         }
         .mean_ns();
-        let is_valid = quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
+        let is_valid =
+            quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
         let message =
             ErrorMessage::new("its values must be service times: not negative, not all 0");
         checker.check(is_valid, "", &[], message);

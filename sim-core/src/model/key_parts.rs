@@ -190,7 +190,11 @@ impl KeyParts {
     /// Returns the ID and size of each cacheable part of a request, most widely shared first.
     pub fn of(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
         let (key, has_default_kind) = (demand >> 32, self.kind(demand).is_none());
-        let common = if has_default_kind { &self.common[..] } else { &[] };
+        let common = if has_default_kind {
+            &self.common[..]
+        } else {
+            &[]
+        };
         let common = common.iter().enumerate().map(move |(number, part)| {
             (((number as u64) << 32) | (key / part.shared_by), part.size)
         });
@@ -214,7 +218,11 @@ impl KeyParts {
             return (blocks[number as usize], rest.min(BLOCK));
         }
         // Questions have even numbers, and responses odd ones.
-        let message = if number.is_multiple_of(2) { Message::Prompt } else { Message::Output };
+        let message = if number.is_multiple_of(2) {
+            Message::Prompt
+        } else {
+            Message::Output
+        };
         let size = self.length(demand & !HISTORY_MASK | number & !1, message);
         (mix(demand & !HISTORY_MASK | number), size as u32)
     }
@@ -248,7 +256,9 @@ impl KeyParts {
     fn length(&self, demand: u64, message: Message) -> f64 {
         let kind_lengths = self.kind(demand).map(|kind| &self.kinds[kind].lengths);
         match kind_lengths.or(self.lengths.as_ref()) {
-            Some([_, output]) if message == Message::Output => output.sample_ns(mix(!demand)).round().max(1.0),
+            Some([_, output]) if message == Message::Output => {
+                output.sample_ns(mix(!demand)).round().max(1.0)
+            }
             Some([prompt, _]) => prompt.sample_ns(mix(demand)).round(),
             None => 0.0,
         }
@@ -275,8 +285,8 @@ impl KeyParts {
 /// The two messages of an LLM request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Message {
-Prompt,
-Output,
+    Prompt,
+    Output,
 }
 
 /// Generates the demands of a conversation's successive requests.
@@ -342,7 +352,9 @@ mod tests {
                 memory.keep(
                     &limits,
                     &parts,
-                    parts.answered(question).expect("sessions are conversations"),
+                    parts
+                        .answered(question)
+                        .expect("sessions are conversations"),
                     0,
                 );
             }

@@ -37,8 +37,9 @@ pub const KEYS_MAX: u64 = 1 << 53;
 pub enum KeySampler {
     /// All keys are equally likely.
     Uniform {
-    /// Number of keys.
-    count: u64 },
+        /// Number of keys.
+        count: u64,
+    },
     /// Keys follow a Zipf distribution with a positive exponent.
     Zipf(Zipf),
 }

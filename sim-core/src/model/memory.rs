@@ -58,7 +58,7 @@ impl Memory {
 
     /// Returns the size of the request's cached prefix. A part counts only if all parts before it
     /// are cached and fresh.
-    pub fn cached(&self, limits: &MemoryLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) -> u64 {
+    pub fn found(&self, limits: &MemoryLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) -> u64 {
         let is_cached = |id| {
             self.parts
                 .get(id)
@@ -99,9 +99,7 @@ impl Memory {
             };
             drop(unused);
             self.forget(oldest);
-            self.forgotten
-                .iter_mut()
-                .for_each(|ids| ids.push(oldest));
+            self.forgotten.iter_mut().for_each(|ids| ids.push(oldest));
         }
         true
     }

@@ -278,7 +278,7 @@ pub struct ServerResult {
     /// Total size of the cacheable parts of requests whose service began in the measurement window.
     /// 0 without a cache.
     pub needed: u64,
-    /// The part of `cache_requested` that was found in the cache.
+    /// Total size of the cache hits of requests whose service began in the measurement window.
     pub found: u64,
     /// Number of LLM requests that were preempted because the memory was full.
     pub put_back: u64,
@@ -410,7 +410,7 @@ pub struct MembershipResult {
 }
 
 /// How quickly and accurately a load balancer detected the state of the servers. See
-/// [`crate::node::health::track`].
+/// [`crate::node::health::detection`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetectionTimes {
     /// Time from each server crash to its detection.

@@ -61,8 +61,8 @@ impl LoadBand {
     /// Records `load`, the mean number of requests per local server, and periodically adjusts
     /// `count` to keep the load within `band`. `remote_servers` is the upper limit.
     fn update(&mut self, band: RangeInclusive<f64>, load: f64, at_ns: Nanos, remote_servers: u32) {
-    self.load_sum += load;
-    self.load_samples += 1;
+        self.load_sum += load;
+        self.load_samples += 1;
         if at_ns < self.next_ns {
             return;
         }
@@ -112,7 +112,8 @@ impl BySet {
             pool_changes: None,
             quantum: None,
             current_set: 0,
-            falls_through: context.policy.judges_servers() && matches!(sets.rule, SetRule::Tiers { .. }),
+            falls_through: context.policy.judges_servers()
+                && matches!(sets.rule, SetRule::Tiers { .. }),
             quantum_ns: context.ticks.quantum_ns,
         }
     }
@@ -130,15 +131,17 @@ impl BySet {
     fn update_shares(&mut self, candidates: &Candidates<'_>) {
         if self.pool_changes != Some(candidates.pool_changes()) {
             self.pool_changes = Some(candidates.pool_changes());
-            self.subsets.iter_mut().for_each(|pool| pool.members.clear());
+            self.subsets
+                .iter_mut()
+                .for_each(|subset| subset.members.clear());
             for server in candidates.servers() {
                 let set = self.set(server);
                 self.subsets[set].members.push(server);
             }
         }
         let is_there = |server: &u32| candidates.is_there(*server);
-        let count = |pool: &Pool| {
-            let all = || pool.members.iter().copied().filter(is_there);
+        let count = |subset: &Pool| {
+            let all = || subset.members.iter().copied().filter(is_there);
             let healthy = all()
                 .filter(|&server| candidates.is_available(server))
                 .count() as u32;
@@ -158,8 +161,8 @@ impl BySet {
                     self.policies[set].on_report(ServerId(server), state);
                 }
                 // The view has not changed, so these notifications must not count as changes.
-                if let Some(watch) = self.policies[set].watch() {
-                    *watch = Watch::default();
+                if let Some(tracker) = self.policies[set].watch() {
+                    *tracker = Watch::default();
                 }
             }
         }
@@ -256,7 +259,10 @@ impl Policy for BySet {
         loop {
             let current = self.current_policy(candidates);
             let selected = current.and_then(|(policy, within)| policy.choose(&within, stream));
-            if selected.is_some() || !self.falls_through || self.current_set + 1 == self.policies.len() {
+            if selected.is_some()
+                || !self.falls_through
+                || self.current_set + 1 == self.policies.len()
+            {
                 return selected;
             }
             self.current_set += 1;

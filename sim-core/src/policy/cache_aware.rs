@@ -119,7 +119,11 @@ impl PrefixOwners {
 
     /// Returns the length of the longest known prefix of `prompt`, and the owner of its last part.
     fn find(&self, prompt: u64) -> Option<(u64, u32)> {
-        let known = |(name, _)| self.known.get(name).filter(|ownership| self.is_valid(ownership));
+        let known = |(name, _)| {
+            self.known
+                .get(name)
+                .filter(|ownership| self.is_valid(ownership))
+        };
         let known = self.parts.of(prompt).map_while(known);
         known.fold(None, |before, ownership| {
             let matched = before.map_or(0, |(matched, _)| matched);
@@ -200,8 +204,8 @@ impl Policy for CacheAware {
         };
         let least_loaded = eligible().min_by_key(|&server| load_rank(server))?;
         let max_in_flight = eligible().map(in_flight).max()?;
-        let is_imbalanced =
-            max_in_flight - in_flight(least_loaded) > difference && f64::from(max_in_flight) > ratio * f64::from(in_flight(least_loaded));
+        let is_imbalanced = max_in_flight - in_flight(least_loaded) > difference
+            && f64::from(max_in_flight) > ratio * f64::from(in_flight(least_loaded));
         let best_match = if is_imbalanced {
             None
         } else {

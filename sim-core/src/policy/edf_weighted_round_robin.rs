@@ -86,7 +86,7 @@ pub struct Schedule {
     /// Used instead of `edf` with `ties = "heap"`.
     heap: GoHeap,
     config: ScheduleConfig,
-    /// Decides where the schedule starts. As in Envoy, it is the same whenever the schedule is rebuilt.
+    /// Decides where the schedule starts. As in Envoy, it is reused for every rebuild.
     seed: u32,
     /// At a server's turn, its weight is divided by `(in_flight + 1)` to this power.
     bias: f64,
@@ -151,7 +151,11 @@ impl Policy for Schedule {
             if *bias == 0.0 {
                 return weight;
             }
-            weight / libm::pow(f64::from(candidates.state(server(position)).own) + 1.0, *bias)
+            weight
+                / libm::pow(
+                    f64::from(candidates.state(server(position)).own) + 1.0,
+                    *bias,
+                )
         };
         let is_eligible = |position| candidates.is_eligible(server(position), config.capacity_gate);
         let picked = if uses_heap {

@@ -84,7 +84,7 @@ impl Parameters for ExpressionConfig {
             },
             ranking: is_ranked.then(|| Ranking::new(context, Winner::First)),
             // Random initial values give each load balancer a different tie-breaking order.
-            last_used: (0..fleet.servers)
+            last_used: (0..context.servers)
                 .map(|_| stream.next_u32().into())
                 .collect(),
             sequence: u32::MAX.into(),
@@ -201,14 +201,14 @@ impl Policy for ExpressionPolicy {
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        self.ranking.as_mut().map(|ranking| &mut ranking.watch)
+        self.ranking.as_mut().map(|ranking| &mut ranking.tracker)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.sequence += 1;
         self.last_used[server.index()] = self.sequence;
-        if let Some(watch) = self.watch() {
-            watch.note(server);
+        if let Some(tracker) = self.watch() {
+            tracker.note(server);
         }
     }
 }
@@ -439,7 +439,7 @@ mod tests {
         ]) {
             let expression = Expression::new(text).expect(text);
             let actual = expression.value(|name| inputs.variable(name, &candidates, 1));
-            assert_eq!(found.to_bits(), expected.to_bits(), "{text}: {found}");
+            assert_eq!(actual.to_bits(), expected.to_bits(), "{text}: {actual}");
         }
     }
 }

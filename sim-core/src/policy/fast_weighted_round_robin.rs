@@ -38,7 +38,13 @@ impl Parameters for FastWeightedRoundRobinConfig {
     }
 
     fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        let weights = || context.weights.iter().copied().filter(|weight| *weight > 0.0);
+        let weights = || {
+            context
+                .weights
+                .iter()
+                .copied()
+                .filter(|weight| *weight > 0.0)
+        };
         let lightest = weights().fold(MAX_WEIGHT, f64::min);
         // HAProxy's weights are whole numbers. Scale up smaller ones, or a round would be too
         // short.
@@ -47,9 +53,13 @@ impl Parameters for FastWeightedRoundRobinConfig {
             .max(1.0);
         boxed(FastWeightedRoundRobin {
             capacity_gate: self.capacity_gate,
-            watch: Watch::default(),
+            tracker: Watch::default(),
             round: Round {
-                weights: context.weights.iter().map(|weight| weight * scale).collect(),
+                weights: context
+                    .weights
+                    .iter()
+                    .map(|weight| weight * scale)
+                    .collect(),
                 positions: vec![Position::default(); context.servers as usize],
                 ..Round::default()
             },
@@ -60,7 +70,7 @@ impl Parameters for FastWeightedRoundRobinConfig {
 #[derive(Debug)]
 struct FastWeightedRoundRobin {
     capacity_gate: bool,
-    watch: Watch,
+    tracker: Watch,
     round: Round,
 }
 
@@ -68,10 +78,10 @@ impl Policy for FastWeightedRoundRobin {
     fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
         let Self {
             capacity_gate,
-            watch,
+            tracker,
             round,
         } = self;
-        watch.update(candidates, |server| {
+        tracker.update(candidates, |server| {
             round.set_eligible(server, candidates.is_eligible(server, *capacity_gate))
         });
         round
@@ -80,7 +90,7 @@ impl Policy for FastWeightedRoundRobin {
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        Some(&mut self.watch)
+        Some(&mut self.tracker)
     }
 }
 
@@ -157,15 +167,20 @@ impl Round {
             done,
             ..
         } = self;
-        let is_over = Self::first(due, positions).is_none() && Self::first(unserved, positions).is_none();
+        let is_over =
+            Self::first(due, positions).is_none() && Self::first(unserved, positions).is_none();
         if is_over {
             std::mem::swap(unserved, done);
             self.step = 0.0;
         }
         let is_due = |key| (key / MAX_WEIGHT as u64) as f64 <= self.step;
-        let takes_unserved =
-            !Self::first(due, positions).is_some_and(is_due) && Self::first(unserved, positions).is_some();
-        let Reverse((_, _, server)) = if takes_unserved { unserved.pop() } else { due.pop() }?;
+        let takes_unserved = !Self::first(due, positions).is_some_and(is_due)
+            && Self::first(unserved, positions).is_some();
+        let Reverse((_, _, server)) = if takes_unserved {
+            unserved.pop()
+        } else {
+            due.pop()
+        }?;
         if takes_unserved {
             positions[server as usize] = Position {
                 due: self.step,
@@ -173,7 +188,10 @@ impl Round {
             };
         }
         self.step += 1.0;
-        self.reschedule(server, self.weights[server as usize] * slow_start_factor(server));
+        self.reschedule(
+            server,
+            self.weights[server as usize] * slow_start_factor(server),
+        );
         Some(server)
     }
 
@@ -194,7 +212,8 @@ impl Round {
             let key = !self.weights[server as usize].to_bits();
             self.done.push(Reverse((key, self.entries, server)));
         } else {
-            let key = MAX_WEIGHT * position.due + (MAX_WEIGHT + position.remainder - weight).max(0.0).floor();
+            let key = MAX_WEIGHT * position.due
+                + (MAX_WEIGHT + position.remainder - weight).max(0.0).floor();
             self.due.push(Reverse((key as u64, self.entries, server)));
         }
     }

@@ -38,7 +38,7 @@ pub struct Keyed<T> {
     table: Arc<T>,
     hasher: Hasher,
     bound: Option<Bound>,
-    watch: Watch,
+    tracker: Watch,
     capacity_gate: bool,
 }
 
@@ -56,7 +56,7 @@ impl<T: Spread> Keyed<T> {
             table,
             hasher: context.hasher,
             bound,
-            watch: Watch::default(),
+            tracker: Watch::default(),
             capacity_gate,
         }
     }
@@ -88,7 +88,7 @@ impl<T: Spread + std::fmt::Debug + Send + Sync> Policy for Keyed<T> {
         if bound.has_room(first, in_flight(first)) {
             return Some(ServerId(first));
         }
-        self.watch
+        self.tracker
             .update(candidates, |server| bound.set(server, is_eligible(&server)));
         Some(ServerId(bound.settle(
             hash,
@@ -99,16 +99,16 @@ impl<T: Spread + std::fmt::Debug + Send + Sync> Policy for Keyed<T> {
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        Some(&mut self.watch)
+        Some(&mut self.tracker)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.bound.iter_mut().for_each(Bound::send);
-        self.watch.note(server);
+        self.tracker.note(server);
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         self.bound.iter_mut().for_each(Bound::end);
-        self.watch.note_response(server, state, response);
+        self.tracker.note_response(server, state, response);
     }
 }

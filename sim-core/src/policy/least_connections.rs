@@ -73,7 +73,7 @@ impl Policy for LeastConnections {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
         let has_slow_starts = candidates.has_slow_starts();
         if std::mem::replace(&mut self.had_slow_starts, has_slow_starts) || has_slow_starts {
-            self.ranking.watch = Watch::default();
+            self.ranking.tracker = Watch::default();
         }
         let Self {
             config,
@@ -94,16 +94,16 @@ impl Policy for LeastConnections {
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        Some(&mut self.ranking.watch)
+        Some(&mut self.ranking.tracker)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        self.ranking.watch.note(server);
+        self.ranking.tracker.note(server);
         self.record_change(server);
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        self.ranking.watch.note_response(server, state, response);
+        self.ranking.tracker.note_response(server, state, response);
         self.record_change(server);
     }
 }

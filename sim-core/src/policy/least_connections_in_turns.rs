@@ -44,7 +44,7 @@ impl Policy for LeastConnectionsInTurns {
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        self.0.watch.note(server);
+        self.0.tracker.note(server);
         self.0.on_response(server, state, response);
     }
 }

@@ -33,6 +33,6 @@ impl Policy for LeastLoaded {
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        Some(&mut self.ranking.watch)
+        Some(&mut self.ranking.tracker)
     }
 }

@@ -109,7 +109,9 @@ struct LeastRequest {
 impl LeastRequest {
     fn uses_schedule(&mut self, candidates: &Candidates<'_>) -> bool {
         let at_ns = candidates.at_ns();
-        let schedule_until_ns = *self.schedule_until_ns.get_or_insert(at_ns + self.slow_start_ns);
+        let schedule_until_ns = *self
+            .schedule_until_ns
+            .get_or_insert(at_ns + self.slow_start_ns);
         let healthy = candidates.healthy();
         let has_slow_starts = candidates.has_slow_starts();
         if std::mem::replace(&mut self.healthy, healthy) != healthy || has_slow_starts {

@@ -142,7 +142,7 @@ impl Policy for LeastTime {
                     let before_ms = times.inflight_ms;
                     times.inflight_ms = average(before_ms, age_ms);
                     if times.inflight_ms != before_ms {
-                        peers.watch.note(ServerId(server));
+                        peers.tracker.note(ServerId(server));
                     }
                 }
             }
@@ -175,12 +175,16 @@ impl Policy for LeastTime {
             times.in_flight -= 1;
             // Saturate, because rounding to whole milliseconds could take the sum below 0.
             let remaining_ms = times.age_sum_ms.saturating_sub(took_ms);
-            times.age_sum_ms = if times.in_flight == 0 { 0 } else { remaining_ms };
+            times.age_sum_ms = if times.in_flight == 0 {
+                0
+            } else {
+                remaining_ms
+            };
         }
         if response.is_ok() {
             times.response_ms = average(times.response_ms, took_ms);
         }
-        self.peers.watch.note(server);
+        self.peers.tracker.note(server);
         self.peers.on_response(server, state, response);
     }
 }

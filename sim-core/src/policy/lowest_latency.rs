@@ -43,8 +43,8 @@ impl Parameters for LowestLatencyConfig {
     fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
         let is_random = self.ties == LatencyTies::Random;
         let rank = |_| if is_random { tie_step(stream) } else { 0 };
-        let mut heap = LazyMinHeap::new((0..fleet.servers).map(rank).collect());
-        (0..fleet.servers).for_each(|server| heap.offer(server, 0));
+        let mut heap = LazyMinHeap::new((0..context.servers).map(rank).collect());
+        (0..context.servers).for_each(|server| heap.offer(server, 0));
         SelectionIndex::LowestLatency(LowestLatency {
             heap,
             config: self.clone(),

@@ -82,7 +82,7 @@ use view::View;
 /// * Implement [`Parameters`] for the settings. [`Parameters::build`] receives a [`PolicyContext`]
 ///   and returns the policy, wrapped by [`boxed`].
 /// * Implement [`Policy`] for the policy's state. [`Policy::choose`] reads [`Candidates`] and draws
-///   random numbers from a [`Stream`].
+///   random numbers from a [`SimRng`].
 /// * Outside this crate, register the policy with [`CustomPolicy::new`].
 pub mod prelude {
     pub use super::fleet::Fleet;
@@ -114,7 +114,7 @@ pub mod prelude {
 /// # Determinism
 ///
 /// A run must give the same result for the same seed on any number of threads. An implementation
-/// must therefore take all random numbers from the [`Stream`] that it is given. It must not read
+/// must therefore take all random numbers from the [`SimRng`] that it is given. It must not read
 /// the system clock, depend on the iteration order of a `HashMap`, or share mutable state with
 /// other load balancers.
 pub trait Policy: std::fmt::Debug + Send + Sync {
@@ -151,16 +151,16 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     /// are not passed on. The policy's state must therefore depend only on the newest heartbeat of
     /// each server.
     fn on_report(&mut self, server: ServerId, state: &ServerState) {
-        if let Some(watch) = self.watch() {
-            watch.note_report(server, state);
+        if let Some(tracker) = self.watch() {
+            tracker.note_report(server, state);
         }
     }
 
     /// Called after a request was sent to `server`, including retries and requests that the policy
     /// did not route. [`ServerState::local_in_flight`] already includes the request.
     fn on_send(&mut self, server: ServerId, _state: &ServerState, _at_ns: Nanos) {
-        if let Some(watch) = self.watch() {
-            watch.note(server);
+        if let Some(tracker) = self.watch() {
+            tracker.note(server);
         }
     }
 
@@ -170,8 +170,8 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     /// If the server rejected the request, the load balancer marks the server as full immediately
     /// after this call.
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        if let Some(watch) = self.watch() {
-            watch.note_response(server, state, response);
+        if let Some(tracker) = self.watch() {
+            tracker.note_response(server, state, response);
         }
     }
 
@@ -199,7 +199,13 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     ///
     /// This is called after the first attempt of each request, if the policy sets
     /// [`Requirements::probes`].
-    fn probes(&mut self, _candidates: &Candidates<'_>, _stream: &mut Stream, _targets: &mut Vec<ServerId>) {}
+    fn probes(
+        &mut self,
+        _candidates: &Candidates<'_>,
+        _stream: &mut Stream,
+        _targets: &mut Vec<ServerId>,
+    ) {
+    }
 }
 
 /// The policy instance of one load balancer. It dereferences to [`Policy`].

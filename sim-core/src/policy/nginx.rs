@@ -58,7 +58,7 @@ struct Peer {
     class: u32,
     /// Index of the queue that the server is in, if any.
     queue: Option<u32>,
-    /// The server's rank in that queue, encoded by [`ordered`].
+    /// The server's rank in that queue, encoded by [`to_ordered_bits`].
     rank: u64,
     /// Whether the server is in [`Peers::parked`].
     is_parked: bool,
@@ -169,7 +169,7 @@ pub struct Peers {
     parked: Vec<u32>,
     parked_above: f64,
     /// The servers that must be repositioned before the next selection.
-    pub watch: Watch,
+    pub tracker: Watch,
     /// Times at which a server's usability or score changes without an event.
     timers: BinaryHeap<Reverse<(Nanos, u32)>>,
     /// If set, a server's score changes whenever another such period has passed since it was last
@@ -260,7 +260,7 @@ impl Peers {
 
     fn mark_checked(&mut self, server: u32, at_ns: Nanos) {
         self.peers[server as usize].checked_ns = Some(at_ns);
-        self.watch.note(ServerId(server));
+        self.tracker.note(ServerId(server));
         let usable_again_ns = self
             .has_failed(server)
             .then_some(self.config.fail_timeout_ns + 1);
@@ -286,7 +286,7 @@ impl Peers {
             self.parked_above = f64::INFINITY;
             for server in self.parked.drain(..) {
                 self.peers[server as usize].is_parked = false;
-                self.watch.note(ServerId(server));
+                self.tracker.note(ServerId(server));
             }
             self.update(candidates, &score);
             lowest = self.lowest_score();
@@ -323,7 +323,9 @@ impl Peers {
         }
         for &(server, _) in degraded.iter().filter(|(_, score)| *score <= lowest) {
             let Peer {
-                effective_weight, current_weight, ..
+                effective_weight,
+                current_weight,
+                ..
             } = peers[server as usize];
             join(1, server, current_weight, effective_weight);
         }
@@ -342,7 +344,7 @@ impl Peers {
                 self.selected = Some(server);
             } else {
                 peer.current_weight -= total;
-                self.watch.note(ServerId(server));
+                self.tracker.note(ServerId(server));
             }
         }
         Some(self.select(server, candidates.at_ns()))
@@ -369,7 +371,7 @@ impl Peers {
             && due_ns <= candidates.at_ns()
         {
             self.timers.pop();
-            self.watch.note(ServerId(server));
+            self.tracker.note(ServerId(server));
             let checked_ns = self.peers[server as usize].checked_ns.unwrap_or(0);
             let is_valid =
                 |&ns: &Nanos| due_ns > checked_ns && (due_ns - checked_ns).is_multiple_of(ns);
@@ -382,15 +384,15 @@ impl Peers {
         }
         if self.is_single != candidates.is_single() {
             self.is_single = !self.is_single;
-            self.watch = Watch::default();
+            self.tracker = Watch::default();
         }
-        let mut watch = std::mem::take(&mut self.watch);
-        watch.update(candidates, |server| {
+        let mut tracker = std::mem::take(&mut self.tracker);
+        tracker.update(candidates, |server| {
             let is_fit = self.is_fit(candidates, server);
             let score = is_fit.then(|| score(self, server) / self.weight(server));
             self.reposition(server, score)
         });
-        self.watch = watch;
+        self.tracker = tracker;
     }
 
     /// Moves a server to the queue or list for `score`, which is `None` if it is not usable.
@@ -406,7 +408,11 @@ impl Peers {
         } = self.peers[server as usize];
         let has_full_weight = effective_weight >= self.classes[class as usize];
         if !has_full_weight || !self.degraded.is_empty() {
-            set_sorted(&mut self.degraded, server, score.filter(|_| !has_full_weight));
+            set_sorted(
+                &mut self.degraded,
+                server,
+                score.filter(|_| !has_full_weight),
+            );
         }
         let key = score
             .filter(|_| has_full_weight)
@@ -438,7 +444,8 @@ impl Peers {
         let peer = &mut self.peers[server as usize];
         if let Some(queue_index) = peer.queue.take() {
             let queue = &mut self.queues[queue_index as usize];
-            peer.current_weight = self.classes[peer.class as usize] * queue.turns - number(peer.rank);
+            peer.current_weight =
+                self.classes[peer.class as usize] * queue.turns - number(peer.rank);
             queue.servers -= 1;
             if queue.servers == 0 {
                 set_sorted(&mut self.active_queues, queue.key, None);
@@ -450,7 +457,7 @@ impl Peers {
     /// was just selected.
     pub fn sent(&mut self, server: ServerId) {
         if self.selected != Some(server.0) {
-            return self.watch.note(server);
+            return self.tracker.note(server);
         }
         self.selected = None;
         let peer = &mut self.peers[server.index()];
@@ -496,8 +503,9 @@ impl Peers {
         for &(server, _) in self.degraded.iter().filter(|(_, score)| *score <= lowest) {
             let peer = &mut self.peers[server as usize];
             peer.current_weight += peer.effective_weight;
-            peer.effective_weight = self.classes[peer.class as usize].min(peer.effective_weight + 1.0);
-            self.watch.note(ServerId(server));
+            peer.effective_weight =
+                self.classes[peer.class as usize].min(peer.effective_weight + 1.0);
+            self.tracker.note(ServerId(server));
         }
     }
 }
@@ -509,17 +517,17 @@ impl Policy for Peers {
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         if self.config.capacity_gate {
-            self.watch.note(server);
+            self.tracker.note(server);
         }
     }
 
     fn watch(&mut self) -> Option<&mut Watch> {
-        Some(&mut self.watch)
+        Some(&mut self.tracker)
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         if self.config.capacity_gate || response.status == Some(Status::Full) {
-            self.watch.note_response(server, state, response);
+            self.tracker.note_response(server, state, response);
         }
         // An abandoned request says nothing about the server's health.
         let Some(status) = response.status else {
@@ -529,7 +537,7 @@ impl Policy for Peers {
         if FailureKind::of(status).is_none_or(|kind| !self.is_failure[kind as usize]) {
             if peer.is_on_trial && peer.fails > 0 {
                 peer.fails = 0;
-                self.watch.note(server);
+                self.tracker.note(server);
             }
             return;
         }

@@ -142,7 +142,10 @@ impl Prequal {
         move |response| {
             let is_hot = max_cold_rif.is_none_or(|max_rif| response.rif > max_rif);
             // The bits of a non-negative `f32` sort like its value and fit into 31 bits.
-            let (rif, latency) = (u64::from(response.rif), u64::from(response.latency_ns.to_bits()));
+            let (rif, latency) = (
+                u64::from(response.rif),
+                u64::from(response.latency_ns.to_bits()),
+            );
             if is_hot {
                 1 << 63 | rif << 31 | latency
             } else {
@@ -152,7 +155,8 @@ impl Prequal {
     }
 
     fn remove_expired(&mut self, at_ns: Nanos) {
-        let is_old = |response: &ProbeResponse| at_ns - response.arrived_ns > self.config.max_age_ns;
+        let is_old =
+            |response: &ProbeResponse| at_ns - response.arrived_ns > self.config.max_age_ns;
         if self.pool.first().is_some_and(is_old) {
             let old = self.pool.partition_point(is_old);
             self.pool.drain(..old);
@@ -185,7 +189,11 @@ impl Policy for Prequal {
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        let Some(index) = self.pool.iter().position(|response| response.server == server.0) else {
+        let Some(index) = self
+            .pool
+            .iter()
+            .position(|response| response.server == server.0)
+        else {
             return;
         };
         let response = &mut self.pool[index];
@@ -343,7 +351,9 @@ mod tests {
         for (server, left) in [(4, Some((8, 1))), (5, Some((8, 1))), (4, None)] {
             used.on_send(ServerId(server), &ServerState::default(), 0);
             assert_eq!(
-                used.pool.first().map(|response| (response.rif, response.uses_left)),
+                used.pool
+                    .first()
+                    .map(|response| (response.rif, response.uses_left)),
                 left
             );
         }

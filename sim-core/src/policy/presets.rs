@@ -98,18 +98,21 @@ pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
                 let base_name = take(&mut settings, "like");
                 let base = systems.iter().filter(|system| system.name == base_name);
                 let inherited = base.flat_map(|system| &system.settings).copied();
-                let inherited = inherited.filter(|base| settings.iter().all(|setting| setting.key != base.key));
-                systems.push(System::new(name, [settings.clone(), inherited.collect()].concat()));
+                let inherited =
+                    inherited.filter(|base| settings.iter().all(|setting| setting.key != base.key));
+                systems.push(System::new(
+                    name,
+                    [settings.clone(), inherited.collect()].concat(),
                 ));
             }
             Some((_, subsection)) => {
-            let system = systems.last_mut().expect("a subsection follows its system");
-            match subsection {
-            "usual" => system.typical_settings = settings,
-            "plain" => system.plain_settings = settings,
-            "checks" => system.health_check_settings = settings,
-            _ => panic!("unknown subsection [{name}] in systems.toml"),
-            }
+                let system = systems.last_mut().expect("a subsection follows its system");
+                match subsection {
+                    "usual" => system.typical_settings = settings,
+                    "plain" => system.plain_settings = settings,
+                    "checks" => system.health_check_settings = settings,
+                    _ => panic!("unknown subsection [{name}] in systems.toml"),
+                }
             }
         }
     }
@@ -198,9 +201,9 @@ impl Preset {
     /// Builds the policy for a version of the system, with the scenario's `overrides` applied. The
     /// caller is responsible for reporting errors in them.
     fn policy(&self, version: &str, overrides: &[Entry]) -> PolicyConfig {
-    let mut defaults = for_version(self.settings.iter(), version);
-    defaults.retain(|setting| overrides.iter().all(|entry| entry.key != setting.key));
-    let mut node = tree(&defaults);
+        let mut defaults = for_version(self.settings.iter(), version);
+        defaults.retain(|setting| overrides.iter().all(|entry| entry.key != setting.key));
+        let mut node = tree(&defaults);
         if let Value::Table(entries) = &mut node.value {
             entries.extend_from_slice(overrides);
         }
@@ -249,7 +252,11 @@ impl System {
     /// Returns the name of the default preset and the scenario settings for a version and
     /// configuration.
     pub fn settings(&self, variant: &Variant) -> (&'static str, Vec<Setting>) {
-        let additional = if variant.is_plain { &self.plain_settings } else { &self.typical_settings };
+        let additional = if variant.is_plain {
+            &self.plain_settings
+        } else {
+            &self.typical_settings
+        };
         let mut settings = for_version(self.settings.iter().chain(additional), &variant.version);
         (take(&mut settings, "policy"), settings)
     }

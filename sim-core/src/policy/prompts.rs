@@ -86,15 +86,25 @@ impl SentPrompts {
     /// Returns how many tokens the server would have to prefill before this prompt's first token,
     /// including earlier prompts that are still pending.
     pub fn to_read(&self, server: u32, prompt: u64) -> u64 {
-    let pending = self.servers[server as usize].pending_prefills.iter().map(|&(_, tokens)| tokens);
-    pending.sum::<u64>() + self.size(prompt) - self.found(server, prompt)
+        let pending = self.servers[server as usize]
+            .pending_prefills
+            .iter()
+            .map(|&(_, tokens)| tokens);
+        pending.sum::<u64>() + self.size(prompt) - self.found(server, prompt)
     }
 
     /// Returns how much of the server's memory the in-flight prompts and this one would occupy.
     /// Shared parts count once.
     pub fn in_use(&self, server: u32, prompt: u64) -> u64 {
-        let ServerPrompts { unshared_tokens, shared, .. } = &self.servers[server as usize];
-        unshared_tokens + shared.used + self.unshared_tokens(prompt) + shared.unheld(&self.parts, prompt)
+        let ServerPrompts {
+            unshared_tokens,
+            shared,
+            ..
+        } = &self.servers[server as usize];
+        unshared_tokens
+            + shared.used
+            + self.unshared_tokens(prompt)
+            + shared.unheld(&self.parts, prompt)
     }
 
     /// Returns the total size of the prompts in flight to `server`.
@@ -147,7 +157,9 @@ impl SentPrompts {
         let sent = &mut self.servers[signal.server as usize];
         match signal.kind {
             NoteKind::FirstToken => sent.finish_prefill(signal.memory),
-            NoteKind::Remembers => sent.memory.keep(&sent.limits, &self.parts, signal.memory, 0),
+            NoteKind::Remembers => sent
+                .memory
+                .keep(&sent.limits, &self.parts, signal.memory, 0),
             NoteKind::Forgets => sent.memory.forget(signal.memory),
             _ => {}
         }
@@ -156,7 +168,11 @@ impl SentPrompts {
 
 impl ServerPrompts {
     fn finish_prefill(&mut self, prompt: u64) {
-        if let Some(index) = self.pending_prefills.iter().position(|&(pending, _)| pending == prompt) {
+        if let Some(index) = self
+            .pending_prefills
+            .iter()
+            .position(|&(pending, _)| pending == prompt)
+        {
             self.pending_prefills.swap_remove(index);
         }
     }
@@ -186,7 +202,12 @@ mod tests {
         for uses_events in [false, true] {
             let mut prompts = SentPrompts::new(&setup.fleet, uses_events);
             let state = |prompts: &SentPrompts| {
-                [0, 1].map(|server| (prompts.to_read(server, second), prompts.in_use(server, second)))
+                [0, 1].map(|server| {
+                    (
+                        prompts.to_read(server, second),
+                        prompts.in_use(server, second),
+                    )
+                })
             };
             assert_eq!(state(&prompts), [(1200, 1200); 2]);
             prompts.note(ServerId(0), first, true);

@@ -19,7 +19,7 @@ const VERIFY_ONE_IN: Nanos = 64;
 pub struct Watch {
     changed: Vec<u32>,
     /// How long the other servers stay unchanged. `None` forces a full scan.
-    outlook: Option<Outlook>,
+    validity: Option<Outlook>,
     /// Total number of servers. With more changes than this, a full scan is cheaper.
     servers: usize,
 }
@@ -28,10 +28,10 @@ impl Watch {
     /// Marks a server as changed for a reason that the view does not count, such as a sent request.
     #[inline]
     pub fn note(&mut self, server: ServerId) {
-        if self.outlook.is_some() {
+        if self.validity.is_some() {
             self.changed.push(server.0);
             if self.changed.len() > self.servers {
-                self.outlook = None;
+                self.validity = None;
             }
         }
     }
@@ -39,8 +39,8 @@ impl Watch {
     /// Marks a server as changed after a change that the view counts, such as a merged heartbeat.
     #[inline]
     pub fn note_report(&mut self, server: ServerId, state: &ServerState) {
-        if let Some(outlook) = &mut self.outlook {
-            outlook.follow(state);
+        if let Some(validity) = &mut self.validity {
+            validity.follow(state);
             self.note(server);
         }
     }
@@ -65,8 +65,8 @@ impl Watch {
     /// whether the server did change; debug builds use that to detect missed changes.
     pub fn update(&mut self, candidates: &Candidates<'_>, mut refresh: impl FnMut(u32) -> bool) {
         if self
-            .outlook
-            .is_some_and(|outlook| candidates.is_within(&outlook))
+            .validity
+            .is_some_and(|validity| candidates.is_within(&validity))
         {
             // Sort, because events arrive in no fixed order and may repeat a server.
             self.changed.extend(candidates.excluded());
@@ -85,7 +85,7 @@ impl Watch {
             self.changed.clear();
             self.changed.extend(0..candidates.len());
             self.servers = candidates.len() as usize;
-            self.outlook = Some(candidates.outlook());
+            self.validity = Some(candidates.outlook());
         }
         for &server in &self.changed {
             refresh(server);
@@ -106,7 +106,7 @@ impl Watch {
 #[derive(Debug)]
 pub struct Ranking {
     /// The servers whose keys must be recomputed before the next selection.
-    pub watch: Watch,
+    pub tracker: Watch,
     order: Order,
 }
 
@@ -138,7 +138,7 @@ impl Ranking {
             Winner::Random => Order::Random(Ties::new(servers)),
         };
         Self {
-            watch: Watch::default(),
+            tracker: Watch::default(),
             order,
         }
     }
@@ -152,8 +152,8 @@ impl Ranking {
         stream: &mut Stream,
         mut rank: impl FnMut(u32, &ServerState) -> (f64, u64),
     ) -> Option<ServerId> {
-        let Self { watch, order } = self;
-        watch.update(candidates, |server| {
+        let Self { tracker, order } = self;
+        tracker.update(candidates, |server| {
             let state = candidates.state(server);
             let is_eligible = candidates.is_eligible_by(server, state, gate);
             let entry = is_eligible.then(|| rank(server, state));

@@ -40,7 +40,7 @@ pub struct Needs {
     /// caches.
     pub memory: Option<Listeners>,
     /// Each response carries the time at which its request was sent, which
-    /// [`AttemptResult::took_ns`] needs.
+    /// [`AttemptResult::latency_ns`] needs.
     pub timed_answers: bool,
 }
 

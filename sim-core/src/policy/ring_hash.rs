@@ -51,7 +51,14 @@ impl Parameters for RingHashConfig {
 
     fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
         let min_size = self.size(context.weights.iter().sum());
-        let make = || Ring::new(&context.weights, min_size, self.maximum_ring_size, &context.hasher);
+        let make = || {
+            Ring::new(
+                &context.weights,
+                min_size,
+                self.maximum_ring_size,
+                &context.hasher,
+            )
+        };
         boxed(Keyed::new(context, context.table.get(make), &self.keyed))
     }
 }

@@ -190,7 +190,10 @@ impl RingRandom {
         // Fractions are compared by cross multiplication.
         let (later_factor, best_factor) = (weight(best), weight(later));
         let in_flight = |server| f64::from(candidates.state(server).own);
-        let (a, b) = (in_flight(later) * later_factor, in_flight(best) * best_factor);
+        let (a, b) = (
+            in_flight(later) * later_factor,
+            in_flight(best) * best_factor,
+        );
         if a != b || !self.config.compares_rates {
             return a > b;
         }

@@ -49,7 +49,11 @@ impl Policy for RoundRobin {
                 self.next % servers
             };
             let server = candidates.server_at(position);
-            self.next = if position + 1 == servers { 0 } else { position + 1 };
+            self.next = if position + 1 == servers {
+                0
+            } else {
+                position + 1
+            };
             if candidates.is_eligible(server, self.capacity_gate) {
                 return Some(ServerId(server));
             }

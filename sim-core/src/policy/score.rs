@@ -174,10 +174,14 @@ impl Score {
         } = self;
         let is_match = |server: u32| prompts.share(server, prompt) >= config.only_above;
         let min_in_flight = |matches: bool| {
-            let servers = scores.iter().filter(|(server, _)| is_match(*server) == matches);
+            let servers = scores
+                .iter()
+                .filter(|(server, _)| is_match(*server) == matches);
             servers.map(|(server, _)| prompts.in_flight(*server)).min()
         };
-        let Some(matching) = min_in_flight(true) else { return };
+        let Some(matching) = min_in_flight(true) else {
+            return;
+        };
         let extra_tokens = min_in_flight(false).map_or(0, |other| matching.saturating_sub(other));
         let is_worth_waiting = config
             .give_up_ns

@@ -45,9 +45,8 @@ pub(crate) fn policies(
     custom: &[PolicyConfig],
 ) -> Vec<PolicyConfig> {
     let policies = top.read(reader, "policy", |reader, item| match &item.node.value {
-        Value::Text(_) => {
-            Some(read_names(reader, item, names(custom), custom)).filter(|policies| !policies.is_empty())
-        }
+        Value::Text(_) => Some(read_names(reader, item, names(custom), custom))
+            .filter(|policies| !policies.is_empty()),
         Value::List(_) => Some(read_names(reader, item, names(custom), custom)),
         _ => Some(read_tables(reader, item, custom)),
     });
@@ -133,14 +132,15 @@ fn read_tables(
         if let Some(mut policy) = resolve(name, custom) {
             let variant = System::of(name).map(|system| read_variant(system, reader, &mut section));
             if variant.is_some() {
-                policy = presets::called(name, variant.clone(), &[]).expect("the name was resolved above");
+                policy = presets::called(name, variant.clone(), &[])
+                    .expect("the name was resolved above");
             }
             policy.keys(&mut Keys::Read(reader, &mut section));
             section.close(reader);
             // Reading reset omitted keys to the policy's defaults. Restore those of the preset.
             if let PolicyConfig::Preset(_) = policy {
-                policy =
-                    presets::called(name, variant, entry.node.entries()).expect("the name was resolved above");
+                policy = presets::called(name, variant, entry.node.entries())
+                    .expect("the name was resolved above");
             }
             let is_renamed = entry.key != policy.name() && of.is_some();
             policies.push(if is_renamed {
@@ -161,7 +161,11 @@ fn is_expression(entry: &Entry, custom: &[PolicyConfig]) -> bool {
 }
 
 /// Reads the `version` and `plain` keys of a system's table.
-fn read_variant(system: &System, reader: &mut SettingsReader<'_>, section: &mut Section<'_>) -> Variant {
+fn read_variant(
+    system: &System,
+    reader: &mut SettingsReader<'_>,
+    section: &mut Section<'_>,
+) -> Variant {
     section.allow(reader.of_balancers.iter().copied());
     let version = section.read(reader, "version", |reader, item| {
         let version = text(reader, item)?;

@@ -96,7 +96,8 @@ impl Parameters for TwoChoicesConfig {
         }
         // The fast path draws from all IDs, so it cannot serve subsets, levels or zones.
         let uses_all_servers = !context.has_subsets && context.sets.is_none();
-        let distinct_pair = self.choices == Some(2) && self.replacement == Some(false) && uses_all_servers;
+        let distinct_pair =
+            self.choices == Some(2) && self.replacement == Some(false) && uses_all_servers;
         SelectionIndex::TwoChoices(TwoChoices {
             config,
             distinct_pair,
@@ -213,7 +214,8 @@ impl Policy for TwoChoices {
             let (state_a, state_b) = (candidates.state(a), candidates.state(b));
             // Both are nearly always eligible, so `&` is faster than a short-circuiting `&&`.
             let are_eligible = |gate| {
-                candidates.is_eligible_by(a, state_a, gate) & candidates.is_eligible_by(b, state_b, gate)
+                candidates.is_eligible_by(a, state_a, gate)
+                    & candidates.is_eligible_by(b, state_b, gate)
             };
             let is_gated = self.config.capacity_gate;
             let are_eligible = if is_gated {

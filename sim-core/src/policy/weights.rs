@@ -174,8 +174,8 @@ impl Weights {
     #[inline]
     pub fn update(&mut self, candidates: &Candidates<'_>) -> bool {
         let members_changed = self.members.has_changed(candidates);
-        let is_due =
-            self.config.are_reported && (members_changed || candidates.at_ns() >= self.next_update_ns);
+        let is_due = self.config.are_reported
+            && (members_changed || candidates.at_ns() >= self.next_update_ns);
         if is_due {
             let at_ns = candidates.at_ns();
             self.next_update_ns = at_ns + self.config.update_ns;

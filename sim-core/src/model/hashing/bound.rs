@@ -79,7 +79,8 @@ impl Bound {
 
     /// Marks a server as usable or not. Returns whether that was a change.
     pub fn set(&mut self, server: u32, is_usable: bool) -> bool {
-        let has_changed = std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
+        let has_changed =
+            std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
         if has_changed {
             self.weight_before.clear();
         }
@@ -115,11 +116,11 @@ impl Bound {
     ) -> u32 {
         let (slots, weights) = (self.slots(), &self.weights);
         if self.weight_before.is_empty() {
-        self.usable_weight = 0.0;
-        for (&is_usable, weight) in self.usable.iter().zip(&**weights) {
-        self.weight_before.push(self.usable_weight);
-        self.usable_weight += if is_usable { *weight } else { 0.0 };
-        }
+            self.usable_weight = 0.0;
+            for (&is_usable, weight) in self.usable.iter().zip(&**weights) {
+                self.weight_before.push(self.usable_weight);
+                self.usable_weight += if is_usable { *weight } else { 0.0 };
+            }
         }
         let total = self.usable_weight;
         match self.overflow {
@@ -190,11 +191,20 @@ mod tests {
     fn no_server_gets_more_than_its_share_of_the_slots() {
         // There are ceil(80 * 1.25) = 100 slots, 12 or 13 per server. Servers fill up in order.
         let in_flight = fill(125, Overflow::Next, &[1.0; 8], 80, 2);
-        assert!(in_flight.iter().all(|&in_flight| in_flight <= 13), "{in_flight:?}");
-        assert!(in_flight[2] >= 12 && in_flight[3] >= 12 && in_flight[1] < 12, "{in_flight:?}");
+        assert!(
+            in_flight.iter().all(|&in_flight| in_flight <= 13),
+            "{in_flight:?}"
+        );
+        assert!(
+            in_flight[2] >= 12 && in_flight[3] >= 12 && in_flight[1] < 12,
+            "{in_flight:?}"
+        );
         // The share is ceil(40 * 1.5) / 4 = 15. Envoy still admits a request at exactly 15.
         let in_flight = fill(150, Overflow::Jump, &[1.0; 4], 40, 1);
-        assert!(in_flight[1] == 16 && in_flight.iter().all(|&in_flight| in_flight <= 16), "{in_flight:?}");
+        assert!(
+            in_flight[1] == 16 && in_flight.iter().all(|&in_flight| in_flight <= 16),
+            "{in_flight:?}"
+        );
         // A factor close to 100 leaves no slack, so the load follows the weights.
         let weights = [3.0, 1.0, 4.0, 1.0, 5.0, 9.0, 2.0, 6.0];
         for (in_flight, weight) in fill(101, Overflow::Next, &weights, 310, 5)

@@ -117,10 +117,10 @@ impl View {
     /// Returns the true send time and the reasons of a server whose state has this `sent_quantum`.
     pub(super) fn bar_at(&self, server: ServerId, sent_quantum: u32) -> Bar {
         match self.barred.table.get(&server.0) {
-            Some(&bar) if sent_quantum == BARRED => bar,
-            Some(&bar) => Bar {
+            Some(&entry) if sent_quantum == BARRED => entry,
+            Some(&entry) => Bar {
                 stamp: sent_quantum,
-                ..bar
+                ..entry
             },
             None if sent_quantum == BARRED => Bar {
                 stamp: BARRED,
@@ -156,7 +156,7 @@ impl View {
         self.barred
             .table
             .values()
-            .filter(|bar| bar.reasons.has(reasons))
+            .filter(|entry| entry.reasons.has(reasons))
             .count() as u32
     }
 
@@ -174,8 +174,8 @@ impl View {
             return false;
         }
         let before = self.states[server].sent_quantum;
-        let bar = self.bar_at(server, before);
-        self.set_reasons(server, bar.stamp, bar.reasons.without(reasons));
+        let entry = self.bar_at(server, before);
+        self.set_reasons(server, entry.stamp, entry.reasons.without(reasons));
         before == BARRED && self.states[server].sent_quantum != BARRED
     }
 

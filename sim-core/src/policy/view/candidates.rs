@@ -58,7 +58,7 @@ pub struct Candidates<'a> {
     exclude: u32,
     at_ns: Nanos,
     key: u64,
-    pool: Option<&'a Pool>,
+    subset: Option<&'a Pool>,
     scope: Option<Scope<'a>>,
     slow_starts: Option<&'a dyn SlowStart>,
 }
@@ -74,14 +74,14 @@ impl<'a> Candidates<'a> {
     ) -> Self {
         let oldest_live = freshness.oldest_live(at_ns);
         let exclude = exclude.map_or(u32::MAX, |server| server.0);
-        let (pool, scope, slow_starts) = (None, None, None);
+        let (subset, scope, slow_starts) = (None, None, None);
         Self {
             view,
             oldest_live,
             exclude,
             at_ns,
             key: 0,
-            pool,
+            subset,
             scope,
             slow_starts,
         }
@@ -92,7 +92,7 @@ impl<'a> Candidates<'a> {
     #[must_use]
     pub const fn within_pool(self) -> Self {
         Self {
-            pool: self.view.pool.as_ref(),
+            subset: self.view.subset.as_ref(),
             ..self
         }
     }
@@ -108,7 +108,7 @@ impl<'a> Candidates<'a> {
     pub const fn within_set(self, scope: Scope<'a>, subset: &'a Pool) -> Self {
         Self {
             scope: Some(scope),
-            pool: Some(subset),
+            subset: Some(subset),
             ..self
         }
     }
@@ -130,8 +130,9 @@ impl<'a> Candidates<'a> {
     /// Returns the fraction of its weight that `server` has now: below 1 in slow start, otherwise
     /// 1.
     pub fn weight_share(&self, server: u32) -> f64 {
-        self.slow_starts
-            .map_or(1.0, |slow_starts| slow_starts.weight_share(ServerId(server), self.at_ns))
+        self.slow_starts.map_or(1.0, |slow_starts| {
+            slow_starts.weight_share(ServerId(server), self.at_ns)
+        })
     }
 
     /// Returns the request's key, not hashed, or 0 if requests have no keys.
@@ -256,9 +257,10 @@ impl<'a> Candidates<'a> {
     /// Returns all servers that this selection ranges over, eligible or not.
     #[inline]
     pub fn servers(&self) -> impl DoubleEndedIterator<Item = u32> + Clone + use<'a> {
-        let pool = self.pool;
-        (0..self.choosable())
-            .map(move |position| pool.map_or(position, |pool| pool.members[position as usize]))
+        let subset = self.subset;
+        (0..self.choosable()).map(move |position| {
+            subset.map_or(position, |subset| subset.members[position as usize])
+        })
     }
 
     /// Returns the eligible servers. Iterating over all of them is O(servers).
@@ -275,8 +277,8 @@ impl<'a> Candidates<'a> {
 
     /// Returns the number of [`servers`](Self::servers).
     pub fn choosable(&self) -> u32 {
-        self.pool
-            .map_or(self.reach(), |pool| pool.members.len() as u32)
+        self.subset
+            .map_or(self.reach(), |subset| subset.members.len() as u32)
     }
 
     /// Returns how often the list of [`servers`](Self::servers) has changed. A policy can use it to
@@ -287,7 +289,8 @@ impl<'a> Candidates<'a> {
 
     /// Returns the server at `position` in [`servers`](Self::servers).
     pub fn server_at(&self, position: u32) -> u32 {
-        self.pool.map_or(position, |pool| pool.members[position as usize])
+        self.subset
+            .map_or(position, |subset| subset.members[position as usize])
     }
 
     /// Returns a record of how long a scan of all servers, made now, stays valid. O(servers).
@@ -317,9 +320,9 @@ impl<'a> Candidates<'a> {
     /// Draws a uniformly random server, eligible or not.
     #[inline]
     pub fn draw(&self, stream: &mut Stream) -> u32 {
-        match self.pool {
+        match self.subset {
             None => below(stream, self.reach()),
-            Some(pool) => pool.draw(stream),
+            Some(subset) => subset.draw(stream),
         }
     }
 
@@ -358,7 +361,7 @@ impl<'a> Candidates<'a> {
         gate: bool,
         stream: &mut Stream,
         predicate: impl Fn(u32) -> bool,
-        ) -> Option<u32> {
+    ) -> Option<u32> {
         let accepts = |server| self.is_eligible(server, gate) && predicate(server);
         for _ in 0..BLIND_DRAWS {
             let server = self.draw(stream);
@@ -373,12 +376,15 @@ impl<'a> Candidates<'a> {
     /// O(available servers).
     #[cold]
     fn draw_by_scan(&self, stream: &mut Stream, accepts: impl Fn(u32) -> bool) -> Option<u32> {
-        let all = self
-            .pool
-            .map_or_else(|| self.view.recent(self.oldest_live), |pool| &pool.members);
+        let all = self.subset.map_or_else(
+            || self.view.recent(self.oldest_live),
+            |subset| &subset.members,
+        );
         let passing = || all.iter().copied().filter(|&server| accepts(server));
         debug_assert!(
-            self.servers().filter(|&server| accepts(server)).eq(passing()),
+            self.servers()
+                .filter(|&server| accepts(server))
+                .eq(passing()),
             "the list of recently seen servers is incomplete"
         );
         let count = passing().count();

@@ -178,12 +178,14 @@ impl Inspector {
         } = self.config;
         let record = &mut self.servers[heartbeat.server as usize];
         // A latency of 0 means that the server has not completed a request yet.
-        if record.responses < min_answers || !record.has_new_response || heartbeat.latency_ns == 0.0 {
+        if record.responses < min_answers || !record.has_new_response || heartbeat.latency_ns == 0.0
+        {
             return;
         }
         record.has_new_response = false;
         let factor = factor as f32;
-        if heartbeat.latency_ns > record.measured_ns * factor || heartbeat.latency_ns * factor < record.measured_ns
+        if heartbeat.latency_ns > record.measured_ns * factor
+            || heartbeat.latency_ns * factor < record.measured_ns
         {
             record.strikes = record.strikes.saturating_add(1).min(strikes as u8);
             if u32::from(record.strikes) == strikes && !record.quarantined {

@@ -5,7 +5,7 @@
 //! the maximum of a total order, which is commutative, associative and idempotent. Late and
 //! duplicate heartbeats change nothing.
 //!
-//! Heartbeat times are counted in *quanta*, the control steps of the simulation (see [`Ticks`]).
+//! Heartbeat times are counted in *quanta*, the control steps of the simulation (see [`TimeGrid`]).
 
 pub mod barred;
 mod candidates;
@@ -55,11 +55,11 @@ impl ServerState {
     /// reported load.
     #[inline]
     fn new(heartbeat: &Report, in_flight: u32, corrects_load: bool) -> Self {
-    let counted = if corrects_load { in_flight } else { 0 };
-    Self {
-    sent_quantum: heartbeat.sent_quantum,
-    latency_ns: heartbeat.latency_ns,
-    own: in_flight,
+        let counted = if corrects_load { in_flight } else { 0 };
+        Self {
+            sent_quantum: heartbeat.sent_quantum,
+            latency_ns: heartbeat.latency_ns,
+            own: in_flight,
             others: u32::from(heartbeat.load).saturating_sub(counted) as u16,
             capacity: heartbeat.capacity,
         }
@@ -88,7 +88,7 @@ pub struct View {
     barred: Barred,
     news: News,
     /// The subset of servers that this load balancer uses, or `None` if it uses all.
-    pool: Option<Pool>,
+    subset: Option<Pool>,
     /// Number of times that `subset` or `id_limit` has changed.
     pool_changes: u32,
     /// IDs at or above this belong to servers that autoscalers may add and that are not yet known.
@@ -165,8 +165,8 @@ pub const TOUCH_SERVERS: usize = 4_096;
 impl View {
     /// Creates the view at the start of a run. It knows the initial servers and considers them
     /// idle, unless the scenario's `discovery` settings require a heartbeat first.
-    pub fn new(context: &Fleet, own_sends: bool) -> Self {
-        let mut view = Self::empty(context, own_sends);
+    pub fn new(context: &Fleet, corrects_load: bool) -> Self {
+        let mut view = Self::empty(context, corrects_load);
         let known = if context.knows_configured {
             context.configured
         } else {
@@ -185,7 +185,7 @@ impl View {
     }
 
     /// Creates a view that knows no server.
-    pub fn empty(context: &Fleet, own_sends: bool) -> Self {
+    pub fn empty(context: &Fleet, corrects_load: bool) -> Self {
         Self {
             states: ByServer::new(&context.places, context.servers, ServerState::default()),
             versions: ByServer::new(&context.places, context.servers, 0),
@@ -194,13 +194,13 @@ impl View {
                 ..Barred::default()
             },
             news: News::new(context),
-            pool: None,
+            subset: None,
             pool_changes: 0,
             reach: context.planned,
             widened: false,
             recent: OnceLock::new(),
             changes: 0,
-            own_sends,
+            own_sends: corrects_load,
             has_reports: context.has_reports,
         }
     }
@@ -247,7 +247,8 @@ impl View {
     /// Returns the servers that are not blocked but whose newest heartbeat is older than
     /// `oldest_live`. O(servers).
     pub fn silent(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
-        let has_timed_out = move |sent_quantum: u32| sent_quantum != BARRED && sent_quantum < oldest_live;
+        let has_timed_out =
+            move |sent_quantum: u32| sent_quantum != BARRED && sent_quantum < oldest_live;
         let servers = self
             .states
             .iter()
@@ -336,9 +337,9 @@ mod tests {
     use proptest::prelude::*;
 
     /// Returns a view of one server with `in_flight` local requests.
-    fn view(in_flight: u32, own_sends: bool) -> View {
+    fn view(in_flight: u32, corrects_load: bool) -> View {
         let mut view = View {
-            own_sends,
+            own_sends: corrects_load,
             ..tests::view(1, 4)
         };
         view.states[ServerId(0)].own = in_flight;
@@ -364,10 +365,10 @@ mod tests {
         fn merge_is_commutative_associative_and_idempotent(
             versions in proptest::collection::vec(1_u32..20, 1..12),
             in_flight in 0_u32..6,
-            own_sends: bool,
+            corrects_load: bool,
         ) {
             let merged = |versions: &[u32]| {
-                let mut view = view(in_flight, own_sends);
+                let mut view = view(in_flight, corrects_load);
                 for &version in versions {
                     view.merge(&heartbeat(version));
                 }
@@ -383,8 +384,8 @@ mod tests {
 
     #[test]
     fn local_requests_correct_the_load_and_a_rejection_marks_the_server_full() {
-        for (own_sends, expected) in [(true, [5, 7, 2]), (false, [5, 5, 5])] {
-            let mut view = view(3, own_sends);
+        for (corrects_load, expected) in [(true, [5, 7, 2]), (false, [5, 5, 5])] {
+            let mut view = view(3, corrects_load);
             view.merge(&Report {
                 load: 5,
                 capacity: 9,

@@ -33,7 +33,7 @@ pub struct News {
     /// `u32::MAX` sends every merge there. Always greater than [`super::blocklist::BLOCKED`].
     pub(super) floor: u32,
     records: Vec<Heard>,
-    inspector: Option<Box<Inspector>>,
+    checker: Option<Box<Inspector>>,
 }
 
 impl News {
@@ -46,7 +46,7 @@ impl News {
                 KNOWN_AT_START
             },
             records: Vec::new(),
-            inspector: context
+            checker: context
                 .trust
                 .map(|trust| Box::new(Inspector::new(context, trust))),
         }
@@ -89,12 +89,12 @@ impl View {
 
     /// Returns the plausibility checker for modification, if checks are enabled.
     pub fn inspector(&mut self) -> Option<&mut Inspector> {
-        self.news.inspector.as_deref_mut()
+        self.news.checker.as_deref_mut()
     }
 
     /// Returns the plausibility checker, if checks are enabled.
     pub fn inspected(&self) -> Option<&Inspector> {
-        self.news.inspector.as_deref()
+        self.news.checker.as_deref()
     }
 
     /// Overwrites a server's known state with its true state, regardless of versions. Scenarios
@@ -124,8 +124,8 @@ impl View {
         let server = ServerId(heartbeat.server);
         let Bar { stamp, reasons } = self.bar_at(server, before.sent_quantum);
         let mut heartbeat = *heartbeat;
-        if let Some(inspector) = &mut self.news.inspector {
-            let Some(amended) = inspector.inspect(&heartbeat, before) else {
+        if let Some(checker) = &mut self.news.checker {
+            let Some(amended) = checker.inspect(&heartbeat, before) else {
                 self.states[server] = *before;
                 self.versions[server] = version;
                 return false;
@@ -139,12 +139,13 @@ impl View {
             version,
         });
         let mut state = ServerState::new(&heartbeat, before.own, self.own_sends);
-        if let Some(inspector) = &self.news.inspector
-            && let Some(measured_ns) = inspector.own_latency_ns(heartbeat.server, heartbeat.version)
+        if let Some(checker) = &self.news.checker
+            && let Some(measured_ns) = checker.own_latency_ns(heartbeat.server, heartbeat.version)
         {
             // The server is quarantined: use local measurements instead of its reports.
             let in_flight = before.own.min(u32::from(u16::MAX)) as u16;
-            (state.latency_ns, state.others) = (measured_ns, if self.own_sends { 0 } else { in_flight });
+            (state.latency_ns, state.others) =
+                (measured_ns, if self.own_sends { 0 } else { in_flight });
         }
         self.states[server] = state;
         if !reasons.is_empty() || heartbeat.stage != Stage::Serving {
@@ -158,8 +159,8 @@ impl View {
     #[cold]
     pub(super) fn turn_away(&mut self, heartbeat: &Report) -> bool {
         let version = self.held(ServerId(heartbeat.server));
-        if let (Some(inspector), Some(version)) = (&mut self.news.inspector, version) {
-            inspector.turn_away(heartbeat, version);
+        if let (Some(checker), Some(version)) = (&mut self.news.checker, version) {
+            checker.turn_away(heartbeat, version);
         }
         false
     }

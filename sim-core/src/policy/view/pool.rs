@@ -22,9 +22,9 @@ pub struct Pool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slice {
     /// Length of one server's segment.
-    pub(crate) segment: u64,
+    pub(crate) piece: u64,
     /// Offset of the arc's start within its first segment.
-    pub(crate) offset: u64,
+    pub(crate) from: u64,
     /// Length of the arc.
     pub(crate) length: u64,
 }
@@ -47,16 +47,18 @@ impl Pool {
         if servers == 0 {
             return Self::default();
         }
-        let segment = u64::offset(nodes);
-        let parts = (u64::offset(aperture) * segment).div_ceil(servers).min(segment);
-        let (begin, length) = (u64::offset(node) * servers, parts * servers);
+        let segment = u64::from(nodes);
+        let parts = (u64::from(aperture) * segment)
+            .div_ceil(servers)
+            .min(segment);
+        let (begin, length) = (u64::from(node) * servers, parts * servers);
         let slice = Slice {
-            segment,
-            offset: begin % segment,
+            piece: segment,
+            from: begin % segment,
             length,
         };
         // An arc that covers the whole ring ends in its first segment; list that server once.
-        let segments = (slice.offset + length).div_ceil(segment).min(servers);
+        let segments = (slice.from + length).div_ceil(segment).min(servers);
         let first = begin / segment;
         let member = |step: u64| ring[((first + step) % servers) as usize];
         Self {
@@ -72,12 +74,12 @@ impl Pool {
         let position = match self.slice {
             None => below(stream, members as u32) as usize,
             Some(Slice {
-                segment,
-                offset,
+                piece,
+                from,
                 length,
             }) => {
-                let point = (u128::offset(stream.next_u64()) * u128::offset(length)) >> 64;
-                ((offset + point as u64) / segment) as usize % members
+                let point = (u128::from(stream.next_u64()) * u128::from(length)) >> 64;
+                ((from + point as u64) / piece) as usize % members
             }
         };
         self.members[position]
@@ -101,7 +103,7 @@ impl View {
 
     /// Increments `counts[server]` for each server in the subset. Does nothing without a subset.
     pub fn count_pool(&self, counts: &mut [u64]) {
-        for &server in self.pool.iter().flat_map(|pool| &pool.members) {
+        for &server in self.subset.iter().flat_map(|subset| &subset.members) {
             counts[server as usize] += 1;
         }
     }
@@ -118,7 +120,8 @@ impl View {
     pub fn narrow(&mut self, subset: Pool) -> (Vec<ServerId>, Vec<ServerId>) {
         let servers = self.states.len() as u32;
         let mut is_member = vec![false; servers as usize];
-        subset.members
+        subset
+            .members
             .iter()
             .for_each(|&server| is_member[server as usize] = true);
         let (mut left, mut joined) = (Vec::new(), Vec::new());
@@ -137,7 +140,7 @@ impl View {
             }
         }
         self.widened |= !joined.is_empty();
-        self.pool = Some(subset);
+        self.subset = Some(subset);
         self.pool_changes += 1;
         (left, joined)
     }

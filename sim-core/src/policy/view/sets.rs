@@ -207,7 +207,8 @@ impl ZoneRule {
     /// Returns each zone's share of the requests. The shares sum to 1 unless no server is healthy.
     pub fn share_out(&self, state: &Situation<'_>) -> Vec<f64> {
         let weights = self.weights(state).unwrap_or_else(|| {
-            state.servers
+            state
+                .servers
                 .iter()
                 .map(|zone| f64::from(zone.healthy))
                 .collect()
@@ -246,8 +247,14 @@ impl ZoneRule {
         };
         match self {
             Self::Own if local.healthy > 0 => Some(split_weights(1.0, 0.0)),
-            Self::Hints if is_planned => servers_required_by_hints(state, all.healthy)
-                .map(|required| split_weights(local.healthy.into(), required.saturating_sub(local.healthy).into())),
+            Self::Hints if is_planned => {
+                servers_required_by_hints(state, all.healthy).map(|required| {
+                    split_weights(
+                        local.healthy.into(),
+                        required.saturating_sub(local.healthy).into(),
+                    )
+                })
+            }
             Self::Proportional { min_servers } if is_planned && all.healthy >= *min_servers => {
                 proportional_weights(state)
             }
@@ -262,7 +269,11 @@ impl ZoneRule {
             Self::Shares(shares) => {
                 let (_, to) = shares.iter().find(|(from, _)| *from == state.names[home])?;
                 let zones = state.names.iter().zip(servers);
-                Some(zones.map(|(name, zone)| locality_weight(to, name, *zone)).collect())
+                Some(
+                    zones
+                        .map(|(name, zone)| locality_weight(to, name, *zone))
+                        .collect(),
+                )
             }
             Self::Weights(to) => Some(state.names.iter().map(|name| weight(to, name)).collect()),
             _ => None,
