@@ -13,11 +13,13 @@ settings! {
     pub struct Guess {
         /// Key whose value is assumed. Changing it in the file or setting it with `--set` removes
         /// the assumption. Does not affect results.
-        "key" => key: String = "servers.0.capacity".to_owned(), Text("a key of the scenario"), "required";
+        "key" => key: String = "servers.0.capacity".to_owned(),
+            Text("a key of the scenario"), "required";
         /// The assumed value.
         "value" => value: String = "16".to_owned(), as_written("any value"), "required";
         /// Hint that tells the user what to find out and how to set it.
-        "ask" => ask: String = "How busy are your servers?".to_owned(), Text("a question"), "required";
+        "ask" => ask: String = "How busy are your servers?".to_owned(),
+            Text("a question"), "required";
     }
 }
 

@@ -25,7 +25,8 @@ settings! {
         /// enough for this long.
         "down_after" => down_after_ns: Nanos = 300 * SECOND, TIME;
         /// Limits on how fast servers are added.
-        "up" => up: Option<ScaleUp> = None, optional(Table), "to twice as many, or to 4, in each decision";
+        "up" => up: Option<ScaleUp> = None,
+            optional(Table), "to twice as many, or to 4, in each decision";
         => Self::check;
     }
 

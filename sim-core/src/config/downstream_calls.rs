@@ -13,7 +13,8 @@ settings! {
     pub struct CallsConfig {
         /// The dependency, a `[fleet.NAME]`, that each request calls after its own work. `calls =
         /// "NAME"` is short for this key.
-        "fleet" => fleet: String = "database".to_owned(), Text("the name of a [fleet.NAME]"), "required";
+        "fleet" => fleet: String = "database".to_owned(),
+            Text("the name of a [fleet.NAME]"), "required";
         /// Mean number of sequential calls per request. With 0.3, 30% of requests make one call.
         "each" => each: f64 = 1.0, above(0.0).to(1000.0);
         /// Maximum calls in flight per server, such as the size of its connection pool or its
@@ -24,7 +25,8 @@ settings! {
         "when_full" => when_full: WhenBusy = WhenBusy::Wait, OneOf;
         /// Whether a failed call's error is passed on unchanged, as by a proxy, so that the caller
         /// can retry on `full`. Otherwise the server returns its own error, as an application does.
-        "passes_errors" => passes_errors: bool = false, Flag, "false; true where nothing says what the servers can do";
+        "passes_errors" => passes_errors: bool = false,
+            Flag, "false; true where nothing says what the servers can do";
         /// Mean latency of a call when nothing is queued. Derived from the dependency.
         latency_ns: f64 = 0.0, no_keys;
         /// Calls per second that the dependency can serve. Derived from the dependency.

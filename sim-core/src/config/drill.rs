@@ -13,7 +13,8 @@ settings! {
     pub struct DrillConfig {
         /// Names of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
         /// Does not affect results.
-        "must" => must: Vec<String> = Vec::new(), Brief("", "[\"a server dies\"], names of accidents", Several(Text("a name")));
+        "must" => must: Vec<String> = Vec::new(),
+            Brief("", "[\"a server dies\"], names of accidents", Several(Text("a name")));
         /// Custom tests. One with the name of a built-in test replaces it.
         "accidents" => accidents: Vec<Accident> = Vec::new(), Tables;
     }
@@ -32,7 +33,8 @@ settings! {
         /// compare fleet.toml --traffic 1.5x,2x`.
         "traffic" => traffic: f64 = 1.0, above(0.0).to(1e3);
         /// Dependency whose servers the faults affect.
-        "fleet" => fleet: Option<String> = None, optional(Text("the name of a [fleet.NAME]")), "the one in front";
+        "fleet" => fleet: Option<String> = None,
+            optional(Text("the name of a [fleet.NAME]")), "the one in front";
         /// Faults in the format of `[[faults]]`, except that `at` counts from the start of the test
         /// and both `at` and `for` are optional.
         "faults" => faults: Vec<Table> = Vec::new(), FAULTS, "none";
@@ -47,7 +49,8 @@ settings! {
     pub enum Protocol {
         /// The load balancers forward HTTP requests and see the status of each response.
         "http" => Http;
-        /// Any other protocol, such as plain TCP, FastCGI or gRPC, or HTTP that the load balancers do not parse.
+        /// Any other protocol, such as plain TCP, FastCGI or gRPC, or HTTP that the load balancers
+        /// do not parse.
         "other" => Other;
     }
 

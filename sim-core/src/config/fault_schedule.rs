@@ -68,7 +68,7 @@ pub enum Change {
     Recover,
     /// Requests that start service from now on are slowed down.
     Slow(Slowdown),
-    /// Ends `Slow`.
+    /// Ends a slowdown.
     Heal,
     /// The server starts returning immediate errors.
     FailFast {
@@ -77,7 +77,7 @@ pub enum Change {
         /// Whether health checks still pass. Otherwise they fail like requests.
         passes_checks: bool,
     },
-    /// Ends `FailFast`.
+    /// Ends the immediate errors.
     Sound,
     /// Sets the number of requests that the server can serve concurrently.
     Slots(u32),

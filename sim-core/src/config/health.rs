@@ -22,11 +22,13 @@ settings! {
         /// server is healthy, as AWS does.
         "panic_threshold" => panic_threshold: f64 = 0.5, at_least(0.0).to(1.0);
         /// Maximum requests in flight at one load balancer. Further requests fail immediately.
-        "max_requests" => max_requests: Option<u32> = None, Or("unlimited", count(1..).of("requests"));
+        "max_requests" => max_requests: Option<u32> = None,
+            Or("unlimited", count(1..).of("requests"));
         /// Maximum connections from one load balancer to all servers, each carrying one request as
         /// in HTTP/1. Further requests wait for a connection, so slow or hung servers can block all
         /// traffic.
-        "max_connections" => max_connections: Option<u32> = None, Or("unlimited", count(1..).of("connections"));
+        "max_connections" => max_connections: Option<u32> = None,
+            Or("unlimited", count(1..).of("connections"));
         /// Maximum requests that wait for one of `max_connections`. Further requests fail
         /// immediately.
         "max_pending" => max_pending: Option<u32> = None, Or("unlimited", count(..).of("requests"));
@@ -104,13 +106,16 @@ settings! {
         "interval" => interval_ns: Nanos = 2 * SECOND, INTERVAL;
         /// Interval while a server is changing between up and down (`fastinter` in HAProxy). Also
         /// used for the first check after an ejection with `ends = "checks"`.
-        "fast_interval" => fast_interval_ns: Option<Nanos> = None, optional(INTERVAL), "the interval";
+        "fast_interval" => fast_interval_ns: Option<Nanos> = None,
+            optional(INTERVAL), "the interval";
         /// Interval for a server that is down and has not passed a check since (`downinter` in
         /// HAProxy).
-        "down_interval" => down_interval_ns: Option<Nanos> = None, optional(INTERVAL), "the interval";
+        "down_interval" => down_interval_ns: Option<Nanos> = None,
+            optional(INTERVAL), "the interval";
         /// Time after which a check without a response fails.
         "timeout" => timeout_ns: Nanos = *interval_ns,
-            Within("at least a round trip; with next = \"beat\" to the interval", POSITIVE_TIME), "the interval";
+            Within("at least a round trip; with next = \"beat\" to the interval", POSITIVE_TIME),
+            "the interval";
         /// Consecutive failed checks before a server is marked down.
         "fall" => fall: u32 = 3, count(1..).of("checks");
         /// Replaces `fall` when the last check got an error or was rejected by a full server. Envoy

@@ -18,7 +18,8 @@ settings! {
         /// more messages.
         "interval" => interval_ns: Nanos = 100 * MILLISECOND, INTERVAL;
         /// Time without a heartbeat after which a load balancer marks a server as failed.
-        "failure_timeout" => failure_timeout_ns: Nanos = interval_ns.saturating_mul(3).saturating_add(interval_ns / 2),
+        "failure_timeout" => failure_timeout_ns: Nanos =
+            interval_ns.saturating_mul(3).saturating_add(interval_ns / 2),
             Within("above interval x (1 + jitter)", TIME), "3.5 intervals";
         /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).
         "jitter" => jitter: f64 = 0.0, at_least(0.0).below(1.0), "0";
@@ -30,7 +31,8 @@ settings! {
         "fanout" => fanout: Fanout = Fanout::All, OneOf;
         /// Time constant with which an idle server's reported latency decays, also in probe
         /// responses. With `never`, a server that was once slow may never be tried again.
-        "latency_decay" => latency_decay_ns: Option<Nanos> = Some(10 * SECOND), Or("never", POSITIVE_TIME);
+        "latency_decay" => latency_decay_ns: Option<Nanos> = Some(10 * SECOND),
+            Or("never", POSITIVE_TIME);
         => Self::check;
     }
 

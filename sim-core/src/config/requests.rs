@@ -27,7 +27,8 @@ settings! {
             optional(Brief("distribution", "as servers.N.service", OneOf));
         /// Prompt and output lengths on LLM servers. These prompts share no prefix, and
         /// `workload.goals` do not apply to them.
-        "tokens" => tokens: Option<TokenCounts> = None, optional(Brief("", "as workload.tokens", Table));
+        "tokens" => tokens: Option<TokenCounts> = None,
+            optional(Brief("", "as workload.tokens", Table));
         /// Scheduling priority on LLM servers, as with vLLM's `--scheduling-policy priority`. The
         /// lowest number starts first, and the highest is preempted when the KV cache is full.
         /// Requests of no kind have 0.

@@ -62,16 +62,19 @@ settings! {
         /// Request kinds that differ from the default, from `[[requests]]`.
         requests: Vec<RequestKind> = Vec::new(), request_kinds;
         /// The server groups. Server IDs are assigned in group order.
-        servers: Vec<ServerGroup> = Vec::new(), |groups, keys: &mut _| server_groups(groups, requests, keys);
+        servers: Vec<ServerGroup> = Vec::new(),
+            |groups, keys: &mut _| server_groups(groups, requests, keys);
         /// Number of LLM servers, counted from the first, that only do prefill. The load balancer
         /// then selects one of the remaining servers to decode. With 0, every server does both.
-        "prefill_servers" => prefill_servers: u32 = 0, Within("0 to all servers but one", count(..).of("servers"));
+        "prefill_servers" => prefill_servers: u32 = 0,
+            Within("0 to all servers but one", count(..).of("servers"));
         /// The fleets that servers call, ordered so that each follows its caller.
         behind: Vec<FleetBehind> = Vec::new(), fleet_key;
         /// Request arrivals and client behavior.
         "workload" => workload: WorkloadConfig = WorkloadConfig::default(), Table, "required";
         /// The load-balancing policies to compare.
-        policies: Vec<PolicyConfig> = vec![PolicyConfig::LowestLatency(LowestLatencyConfig::default())], policy_keys;
+        policies: Vec<PolicyConfig> =
+            vec![PolicyConfig::LowestLatency(LowestLatencyConfig::default())], policy_keys;
         /// The load balancer settings of each policy that models a real proxy, by policy name.
         /// [`ScenarioSource::parse_with_overlays`] reads them and [`Scenario::to_toml`] writes
         /// them.
@@ -115,7 +118,8 @@ settings! {
         /// the configuration relies on in a way that lbsim does not simulate. Does not affect
         /// results.
         "keep" => keep: Vec<KeptSetting> = Vec::new(),
-            Within("a list of policy, health_checks, retries, attempt_timeout", Several(OneOf)), "none";
+            Within("a list of policy, health_checks, retries, attempt_timeout", Several(OneOf)),
+            "none";
         /// Custom and required failure tests.
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
         /// Values in this scenario that are assumed rather than known.

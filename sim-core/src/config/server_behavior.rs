@@ -127,7 +127,8 @@ settings! {
                 accepts_percent: false,
             }, "required";
         /// Distribution of the length of a pause.
-        "length" => length: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 },
+        "length" => length: ServiceDistribution =
+            ServiceDistribution::Exponential { mean_ns: 100e6 },
             Brief("distribution", "as servers.N.service", OneOf), "required";
     }
 

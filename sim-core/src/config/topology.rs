@@ -42,13 +42,17 @@ settings! {
     /// above 0.
     pub struct NetworkConfig {
         /// Delay of requests from a load balancer to a server.
-        "node_server" => node_server: DelayDistribution = DelayDistribution::Constant { mean_ns: 500 * MICROSECOND }, OneOf;
+        "node_server" => node_server: DelayDistribution =
+            DelayDistribution::Constant { mean_ns: 500 * MICROSECOND }, OneOf;
         /// Delay of responses and heartbeats from a server to a load balancer.
-        "server_node" => server_node: DelayDistribution = node_server.clone(), like_node_server("as node_server");
+        "server_node" => server_node: DelayDistribution = node_server.clone(),
+            like_node_server("as node_server");
         /// Delay of gossip and membership messages between load balancers.
-        "node_node" => node_node: DelayDistribution = node_server.clone(), like_node_server("as node_server");
+        "node_node" => node_node: DelayDistribution = node_server.clone(),
+            like_node_server("as node_server");
         /// Delay of any message between zones. It replaces the other delays.
-        "between_zones" => between_zones: Option<DelayDistribution> = None, optional(like_node_server("as inside a zone")), "as inside a zone";
+        "between_zones" => between_zones: Option<DelayDistribution> = None,
+            optional(like_node_server("as inside a zone")), "as inside a zone";
         /// Cost of one million cross-zone requests and their responses. For example, 50 kB each at
         /// 0.02 per GB costs 1. Does not affect results.
         "zone_price" => zone_price: Option<f64> = None, optional(at_least(0.0));
@@ -73,7 +77,8 @@ settings! {
     /// A group of identical servers.
     pub struct ServerGroup {
         /// Name by which faults can select the group. Does not affect results.
-        "name" => name: Option<String> = None, optional(Text("letters, digits, - _ ., a letter first"));
+        "name" => name: Option<String> = None,
+            optional(Text("letters, digits, - _ ., a letter first"));
         /// Number of servers in the group, in total or by zone: { a = 4, b = 4 }. Use several
         /// groups for a heterogeneous fleet.
         "count" => count: u32 = 1, Within("0 or more", Total(whole(..=SERVERS_MAX).of("servers")));
@@ -85,7 +90,8 @@ settings! {
         /// `capacity_gate` (`maxconn` in HAProxy, `max_conns` in NGINX). Further requests wait at
         /// the load balancer or are rejected. With heartbeats, the reported capacity is used
         /// instead.
-        "limit" => limit: Option<u32> = None, optional(whole(1..=65_535).of("requests")), "capacity";
+        "limit" => limit: Option<u32> = None,
+            optional(whole(1..=65_535).of("requests")), "capacity";
         /// Maximum number of requests that can wait at a server. Further requests are refused.
         "backlog" => backlog: Option<u32> = Some(16), Or("unbounded", whole(..).of("requests"));
         /// Queueing, overload and caching behavior.

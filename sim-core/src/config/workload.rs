@@ -45,7 +45,8 @@ settings! {
         "goals" => goals: Option<TokenGoals> = None, optional(Table);
         /// What hash-based policies use as their input: the client's `session` or the request's
         /// `key`.
-        "hash_on" => hash_on: HashOn = if sessions.is_some() { HashOn::Session } else { HashOn::Key }, OneOf,
+        "hash_on" => hash_on: HashOn =
+            if sessions.is_some() { HashOn::Session } else { HashOn::Key }, OneOf,
             "session if there are any, else key";
         /// Fraction of requests whose service time is the same on every attempt, so that retries
         /// and hedges of a slow request are slow too. Other requests draw a new service time per
@@ -64,7 +65,8 @@ settings! {
         /// Time after arrival at which the load balancer abandons the request and counts a failure
         /// for the server, like a route timeout. With `never`, only clients time out and servers
         /// are not penalized.
-        "proxy_timeout" => proxy_timeout_ns: Option<Nanos> = *timeout_ns, Or("never", POSITIVE_TIME), "as timeout";
+        "proxy_timeout" => proxy_timeout_ns: Option<Nanos> = *timeout_ns,
+            Or("never", POSITIVE_TIME), "as timeout";
         /// Whether servers are notified of abandoned attempts and stop working on them.
         "cancel_on_timeout" => cancel_on_timeout: bool = false, Flag;
         /// The retry policy.
@@ -84,9 +86,11 @@ settings! {
         "budget" => budget_ppm: Option<u32> = None, Or("unlimited", at_least(0.0).to(100.0));
         /// Time after which a single attempt is abandoned. If `connect_timeout` is set, only that
         /// applies to an unreachable host.
-        "attempt_timeout" => attempt_timeout_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "never";
+        "attempt_timeout" => attempt_timeout_ns: Option<Nanos> = None,
+            optional(POSITIVE_TIME), "never";
         /// Time after which an attempt to connect to an unreachable host counts as refused.
-        "connect_timeout" => connect_timeout_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "never";
+        "connect_timeout" => connect_timeout_ns: Option<Nanos> = None,
+            optional(POSITIVE_TIME), "never";
         /// Whether attempts to one server share pending connections, as in Envoy. When the first
         /// one times out, all waiting attempts fail and are retried together.
         "connects_in_pools" => connects_in_pools: bool = false, Flag;
@@ -114,7 +118,8 @@ settings! {
         "clients" => clients: u32 = 100, count(1..=100_000_000).of("clients"), "required";
         /// Think time between a response and the client's next request, and before its first
         /// request.
-        "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 }, Like { other: "servers.N.service", default: None, inner: OneOf }, "required";
+        "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 },
+            Like { other: "servers.N.service", default: None, inner: OneOf }, "required";
     }
 
     /// Long-lived client connections. The policy selects a server per connection instead of per

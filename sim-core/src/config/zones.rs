@@ -82,7 +82,9 @@ settings! {
         /// Time at which the traffic weights change.
         "at" => at_ns: Nanos = 10 * SECOND, TIME, "required";
         /// The new weights, in the format of `nodes.traffic`.
-        "traffic" => traffic: TrafficWeights = TrafficWeights::ByZone(vec![("a".to_owned(), 2.0), ("b".to_owned(), 1.0)]), Weights, "required";
+        "traffic" => traffic: TrafficWeights =
+            TrafficWeights::ByZone(vec![("a".to_owned(), 2.0), ("b".to_owned(), 1.0)]),
+            Weights, "required";
     }
 }
 

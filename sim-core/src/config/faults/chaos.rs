@@ -24,7 +24,8 @@ settings! {
             accepts_percent: false,
         }, "required";
         /// Kinds of fault to draw from, all equally likely.
-        "kinds" => kinds: Vec<FaultKind> = ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
+        "kinds" => kinds: Vec<FaultKind> =
+            ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
             Within("kinds of fault, without add, remove, restart, node_join and others that do not last", Several(FAULT_KIND)), "required";
         /// Mean duration of a fault (exponentially distributed).
         "for" => for_ns: Nanos = SECOND, INTERVAL;

@@ -29,7 +29,8 @@ settings! {
         /// Duration of the fault.
         "for" => for_ns: Option<Nanos> = None, optional(INTERVAL), "to the end";
         /// What happens, and to which targets.
-        kind: FaultKind = FaultKind::Crash { servers: Targets::Ids(0..5), silent: false, vanish: false };
+        kind: FaultKind =
+            FaultKind::Crash { servers: Targets::Ids(0..5), silent: false, vanish: false };
     }
 
     /// What a fault does. `lbsim list faults` prints the doc comment of each variant.

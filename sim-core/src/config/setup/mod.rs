@@ -102,7 +102,7 @@ pub struct Setup {
     pub sample_quanta: u64,
     /// Request arrivals and client behavior.
     pub workload: WorkloadConfig,
-    /// See [`WorkloadConfig::has_active_clients`].
+    /// See [`WorkloadConfig::has_advanced_clients`].
     pub has_active_clients: bool,
     /// Heartbeats that load balancers receive per request. NaN if the request rate is unknown.
     heartbeats_per_request: f64,
@@ -459,7 +459,7 @@ impl Setup {
     }
 
     /// Returns the bits that identify a request's prompt to a policy, for use with
-    /// [`Fleet::parts`].
+    /// [`PolicyContext::parts`].
     pub const fn prompt(&self, demand: u64, key: u64) -> u64 {
         if self.has_memory { demand } else { key << 32 }
     }
