@@ -33,7 +33,7 @@ settings! {
             FaultKind::Crash { servers: Targets::Ids(0..5), silent: false, vanish: false };
     }
 
-    /// What a fault does. `lbsim list faults` prints the doc comment of each variant.
+    /// What a fault does, and to which servers or load balancers.
     pub enum FaultKind {
         /// Servers crash. They lose all their requests and recover empty.
         "crash" => Crash {
