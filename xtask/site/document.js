@@ -1,26 +1,31 @@
-// Pages of the documentation: a picture that links to a scenario becomes its film once it is seen.
+// On a documentation page, an image that links to a sample is replaced by the sample's animation
+// when it scrolls into view.
 'use strict';
 
-const scenarios = () => engine('/choices').then(response => response.json()).then(({ samples }) => samples);
+const loadSamples = () =>
+  engine('/choices')
+    .then(response => response.json())
+    .then(({ samples }) => samples);
 let samples;
 
-const seen = new IntersectionObserver(entries => {
+const observer = new IntersectionObserver(entries => {
   for (const { isIntersecting, target } of entries) {
     if (!isIntersecting) continue;
-    seen.unobserve(target);
-    show(target).catch(() => {}); // The picture stays.
+    observer.unobserve(target);
+    // If the animation fails, the image stays.
+    animate(target).catch(() => {});
   }
 });
 
-async function show(image) {
+async function animate(image) {
   const name = image.parentElement.hash.split('.')[1];
-  const { toml } = (await (samples ??= scenarios())).find(sample => sample.name === name);
-  const film = await engine('/animation', JSON.stringify({ toml }));
+  const { toml } = (await (samples ??= loadSamples())).find(sample => sample.name === name);
+  const animation = await engine('/animation', JSON.stringify({ toml }));
   const figure = document.createElement('div');
   image.replaceWith(figure);
-  // A click on the film is not one on the link around it.
+  // Remove the surrounding link, so that a click on the player does not follow it.
   figure.parentElement.replaceWith(figure);
-  playFilm(figure, film.body);
+  playAnimation(figure, animation.body);
 }
 
-for (const image of document.querySelectorAll('a[href*="#sample."] > img')) seen.observe(image);
+for (const image of document.querySelectorAll('a[href*="#sample."] > img')) observer.observe(image);

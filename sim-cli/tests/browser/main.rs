@@ -1,6 +1,6 @@
-//! The page of `lbsim ui` and reports in a real Chromium, driven over its DevTools protocol.
+//! Tests the page of `lbsim ui` and HTML reports in a real Chromium, through its DevTools protocol.
 
-mod site; // on the web
+mod site;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -29,7 +29,7 @@ timeout = "1s"
 [policy.two_choices]
 "#;
 
-/// A server hangs for two seconds.
+/// Replaces the policies of [`SCENARIO`], and adds a server that hangs for two seconds.
 const HANGS: &str = r#"
 [policy.haproxy]
 [policy.round_robin]
@@ -53,10 +53,11 @@ servers.0.count = [8, 9, 10]
 servers.0.capacity = [2, 2, 3]
 "#;
 
+/// JavaScript helpers that count elements and read their text.
 const TEXTS: &str = "const all = selector => [...document.querySelectorAll(selector)];
     const count = selector => all(selector).length, texts = selector => all(selector).map(element => element.textContent);";
 
-/// A process that ends with the test.
+/// A child process that is killed when this value is dropped.
 struct Process(Child);
 
 impl Drop for Process {
@@ -66,20 +67,20 @@ impl Drop for Process {
     }
 }
 
-/// A browser with one page. Requests and answers are JSON, each ended by a zero byte.
+/// A browser with one page. Protocol messages are JSON, each terminated by a zero byte.
 struct Browser {
     _process: Process,
     requests: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    responses: BufReader<ChildStdout>,
     session: Value,
-    last: u64,
-    /// What the page wrote on the console, and uncaught errors.
+    last_id: u64,
+    /// The page's console messages and uncaught errors.
     console: Vec<String>,
 }
 
 impl Browser {
     fn start(profile: &Path) -> Self {
-        // The protocol uses the files 3 and 4 of the process.
+        // With `--remote-debugging-pipe`, Chromium reads from descriptor 3 and writes to 4.
         let mut child = Command::new("sh")
             .args([
                 "-c",
@@ -106,15 +107,15 @@ impl Browser {
             .spawn()
             .expect("chromium");
         let requests = child.stdin.take().expect("piped");
-        let answers = BufReader::new(child.stdout.take().expect("piped"));
+        let responses = BufReader::new(child.stdout.take().expect("piped"));
         let session = Value::Null;
         let process = Process(child);
         let mut browser = Self {
             _process: process,
             requests,
-            answers,
+            responses,
             session,
-            last: 0,
+            last_id: 0,
             console: vec![],
         };
         let targets = browser.call("Target.getTargets", json!({}));
@@ -130,30 +131,31 @@ impl Browser {
         browser
     }
 
+    /// Calls a protocol method and returns its result. Records console messages that arrive first.
     fn call(&mut self, method: &str, params: Value) -> Value {
-        self.last += 1;
-        let mut request = json!({ "id": self.last, "method": method, "params": params });
+        self.last_id += 1;
+        let mut request = json!({ "id": self.last_id, "method": method, "params": params });
         if !self.session.is_null() {
             request["sessionId"] = self.session.clone();
         }
         write!(self.requests, "{request}\0").expect("the browser runs");
         loop {
             let mut bytes = Vec::new();
-            self.answers
+            self.responses
                 .read_until(0, &mut bytes)
                 .expect("the browser runs");
             bytes.pop();
-            let mut answer: Value = serde_json::from_slice(&bytes).expect("JSON");
-            if answer["id"] == self.last {
-                assert!(answer["error"].is_null(), "{method}: {}", answer["error"]);
-                return answer["result"].take();
+            let mut response: Value = serde_json::from_slice(&bytes).expect("JSON");
+            if response["id"] == self.last_id {
+                assert!(response["error"].is_null(), "{method}: {}", response["error"]);
+                return response["result"].take();
             }
-            let params = answer["params"].take();
-            match answer["method"].as_str() {
+            let params = response["params"].take();
+            match response["method"].as_str() {
                 Some("Runtime.exceptionThrown" | "Runtime.consoleAPICalled") => {
                     self.console.push(params.to_string());
                 }
-                // Chromium reports each refused scenario too.
+                // Network errors are ignored, because Chromium logs every rejected scenario as one.
                 Some("Log.entryAdded") if params["entry"]["source"] != "network" => {
                     self.console.push(params.to_string());
                 }
@@ -162,19 +164,20 @@ impl Browser {
         }
     }
 
+    /// Evaluates JavaScript in the page and returns its value. Panics if it throws.
     fn run(&mut self, code: &str) -> Value {
-        let ask = json!({ "expression": code, "awaitPromise": true, "returnByValue": true });
-        let mut answer = self.call("Runtime.evaluate", ask);
-        let failure = &answer["exceptionDetails"];
+        let params = json!({ "expression": code, "awaitPromise": true, "returnByValue": true });
+        let mut response = self.call("Runtime.evaluate", params);
+        let failure = &response["exceptionDetails"];
         assert!(
             failure.is_null(),
             "{code}: {failure}\n{}",
             self.console.join("\n")
         );
-        answer["result"]["value"].take()
+        response["result"]["value"].take()
     }
 
-    /// The value of an expression in the page, once it is true.
+    /// Waits up to 20 seconds for a JavaScript expression to be truthy, and returns its value.
     fn wait(&mut self, expression: &str) -> Value {
         self.run(&format!(
             "(async () => {{
@@ -188,7 +191,7 @@ impl Browser {
         ))
     }
 
-    /// Sends an event of the user: what begins it and what ends it.
+    /// Sends a pair of input events, such as key down and key up.
     fn send(&mut self, method: &str, kinds: [&str; 2], mut event: Value) {
         for kind in kinds {
             event["type"] = kind.into();
@@ -205,12 +208,13 @@ fn has(text: &Value, part: &str) {
     );
 }
 
-/// `lbsim ui` with these arguments, and its page.
+/// Starts `lbsim ui` with these arguments, and a browser that shows its page.
 fn open(folder: &Path, arguments: &[&Path]) -> (Process, Browser) {
     let mut page = Browser::start(&folder.join("profile"));
     (serve(&mut page, arguments), page)
 }
 
+/// Starts `lbsim ui` with these arguments, and navigates `page` to it.
 fn serve(page: &mut Browser, arguments: &[&Path]) -> Process {
     let mut server = Command::new(LBSIM);
     server
@@ -227,91 +231,91 @@ fn serve(page: &mut Browser, arguments: &[&Path]) -> Process {
 }
 
 #[test]
-fn the_page_of_an_own_fleet_opens_with_its_worst_accident() {
+fn an_opened_fleet_starts_with_its_worst_failure_test() {
     let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("own.toml");
+    let file = folder.path().join("opened.toml");
     let policies = "[policy.round_robin]\n[policy.two_choices]";
-    let own = SCENARIO.replace(policies, "[policy.haproxy_leastconn]");
-    std::fs::write(&file, &own).expect("written");
+    let scenario = SCENARIO.replace(policies, "[policy.haproxy_leastconn]");
+    std::fs::write(&file, &scenario).expect("written");
     let (_server, mut page) = open(folder.path(), &[&file]);
     let pressed = "document.querySelector('#list [aria-pressed=true]')?.value";
     let worst = page.wait(pressed);
     has(&worst, "a server answers errors");
-    assert_eq!(page.run("player.plays && player.t >= 2"), true);
+    assert_eq!(page.run("player.isPlaying && player.t >= 2"), true);
 
-    // A click does not wait for the search, nor does it end it.
+    // Injecting a fault neither waits for the drill nor restarts it.
     page.run("window.first = drill; $('#servers').value = 5; $('#servers-faults button').click()");
-    page.wait("film.events.length === 2");
+    page.wait("animation.events.length === 2");
     assert_eq!(
-        page.run("[drill === first, drill.known.has_advice]"),
+        page.run("[drill === first, drill.progress.has_advice]"),
         json!([true, false])
     );
 
     page.run("$('#list [value=\"rolling restart, nobody drains\"]').click()");
-    page.wait("player.film.results && player.film.events[0].kind === 'restart'");
+    page.wait("player.animation.results && player.animation.events[0].kind === 'restart'");
     page.run("player.play(false); player.seek(20)");
     page.wait("/^Servers 4 and 5 of 12 are restarting/.test($('.sentence').textContent)");
 
-    // A policy that is written there is shown at once, in the same accident.
-    page.run(r#"write(text() + '\n[policy.mine]\nlowest = "active"'); check()"#);
-    page.wait("film.sides[1]?.name === 'mine' && film.events[0]?.kind === 'restart'");
+    // A policy that is typed into the editor is shown immediately, in the same failure test.
+    page.run(r#"setEditorText(editorText() + '\n[policy.mine]\nlowest = "active"'); submitEditorText()"#);
+    page.wait("animation.sides[1]?.name === 'mine' && animation.events[0]?.kind === 'restart'");
     page.run("undo()");
-    page.wait("film.sides[1]?.name !== 'mine'");
+    page.wait("animation.sides[1]?.name !== 'mine'");
 
-    // More servers stay for the next accident, and the list is of them.
-    page.run("change('Servers', () => ({ edits: set('servers.0.count', 13) }))");
-    page.wait("drill !== first && drill.known");
-    page.run(&format!("play({worst})"));
+    // A new server count restarts the drill, and still applies in the next failure test.
+    page.run("requestChange('Servers', () => ({ edits: setEdit('servers.0.count', 13) }))");
+    page.wait("drill !== first && drill.progress");
+    page.run(&format!("playTest({worst})"));
     page.wait(&format!("{pressed} === {worst}"));
-    assert_eq!(page.run("film.servers"), 13);
+    assert_eq!(page.run("animation.servers"), 13);
 
-    // Back to the file.
+    // Undoing everything restores the opened file.
     page.run("undo(); undo(); undo(); undo(); undo()");
-    page.wait("!now.accident");
-    assert_eq!(page.run("now.toml"), own);
+    page.wait("!current.test");
+    assert_eq!(page.run("current.toml"), scenario);
 
-    // Each side of a link would be a run.
+    // Links with too many sides are rejected, because each side costs a simulation.
     let sides = "Promise.all([['random'], Array(900).fill('random'), { length: 3e7 }].map(sides =>
-        pack({ toml: '', sides }).then(unpack).then(() => 'opened', () => 'refused')))";
+        encodeState({ toml: '', sides }).then(decodeState).then(() => 'opened', () => 'refused')))";
     assert_eq!(page.run(sides), json!(["opened", "refused", "refused"]));
-    a_configuration_gets_its_line_and_a_link_shows_it(&mut page);
+    import_a_configuration_and_share_the_recommendation(&mut page);
     assert_eq!(page.console, [""; 0]);
 }
 
-/// From a pasted configuration to its finished line, which can be taken home and sent to others.
-fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
+/// Imports a pasted configuration, copies the recommended change, and opens the shared link.
+fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     let servers = (1..=4).map(|number| format!(" server s{number} 10.0.0.{number}:80 check\n"));
     let text = "# secret\nbackend app\n mode http\n balance leastconn\n default-server inter 3s\n"
         .to_owned()
         + &servers.collect::<String>();
     page.run(&format!(
-        "$('#open-own').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
+        "$('#open-create').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
         json!(text)
     ));
     page.wait("!$('fieldset').hidden");
     assert_eq!(
-        page.run("$('#own').open && film.name === 'twelve'"),
+        page.run("$('#create').open && animation.name === 'twelve'"),
         true,
-        "nothing is invented"
+        "the dialog asks for the missing values instead of assuming them"
     );
     page.run("$('fieldset').elements[0].value = 60; $('fieldset').elements[1].value = 45; $('#import .main').click()");
     page.wait(
-        "now.accident?.steps.length && film.sides[1]?.name === 'with the change' && film.results",
+        "current.test?.steps.length && animation.sides[1]?.name === 'with the change' && animation.results",
     );
     assert_eq!(
-        page.run("[film.requests_per_s, Math.round(100 * film.load)]"),
+        page.run("[animation.requests_per_s, Math.round(100 * animation.load)]"),
         json!([60, 45])
     );
     assert_eq!(
         page.run("$('#about p').textContent"),
         "HAProxy: backend app has 4 servers under haproxy_leastconn"
     );
-    let advice = page.run("$('#steps-to-do').textContent");
-    has(&advice, "Add after line 2 of haproxy.cfg:");
+    let steps = page.run("$('#steps-to-do').textContent");
+    has(&steps, "Add after line 2 of haproxy.cfg:");
 
-    // No message moves the page.
+    // A notification does not shift the layout.
     page.run("navigator.clipboard.writeText = async text => { window.copied = text; }");
-    let top = "$('#film').offsetTop";
+    let top = "$('#animation').offsetTop";
     let before = page.run(top);
     page.run("[...$('#steps-to-do').querySelectorAll('button')].at(-1).click()");
     page.wait("$('#notice').textContent");
@@ -323,7 +327,7 @@ fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
     let link = page.run("$('#share .main').click(); copied");
     assert_eq!(
         page.run(
-            "unpack(copied.split('.').at(-1)).then(state => /secret/.test(JSON.stringify(state)))"
+            "decodeState(copied.split('.').at(-1)).then(state => /secret/.test(JSON.stringify(state)))"
         ),
         false
     );
@@ -331,18 +335,18 @@ fn a_configuration_gets_its_line_and_a_link_shows_it(page: &mut Browser) {
     page.call("Emulation.setDeviceMetricsOverride", phone);
     page.call("Page.navigate", json!({ "url": "about:blank" }));
     page.call("Page.navigate", json!({ "url": link }));
-    page.wait("typeof film === 'object' && film.events.length && film.sides.length === 2");
+    page.wait("typeof animation === 'object' && animation.events.length && animation.sides.length === 2");
     assert_eq!(
         page.run("[$('#steps-to-do').textContent, drill]"),
-        json!([advice, {}])
+        json!([steps, {}])
     );
-    let is_cut = "[document.documentElement, $('#steps-to-do pre')].some(own => own.scrollWidth > own.clientWidth)";
-    assert_eq!(page.run(is_cut), false);
+    let overflows = "[document.documentElement, $('#steps-to-do pre')].some(box => box.scrollWidth > box.clientWidth)";
+    assert_eq!(page.run(overflows), false);
 }
 
-/// Goal: somebody without a fleet gets from the first page to the worst accident of a fleet by clicks, and back.
+/// A new user can click from the start page through the tour to a drill of their own fleet.
 #[test]
-fn the_tour_leads_to_a_fleet_of_ones_own() {
+fn the_tour_leads_to_a_drill_of_a_new_fleet() {
     let folder = tempfile::tempdir().expect("a folder");
     let (_server, mut page) = open(folder.path(), &[]);
     page.wait(
@@ -351,36 +355,36 @@ fn the_tour_leads_to_a_fleet_of_ones_own() {
     page.run("$('#begin a').click()");
     page.wait("location.hash === '#tour-1' && $('#title').textContent === tour[0].title");
     page.run("$('#next a').click()");
-    page.wait("now.toml.includes(`name = \"${tour[1].sample}\"`)");
+    page.wait("current.toml.includes(`name = \"${tour[1].sample}\"`)");
     page.run("document.querySelectorAll('#try button')[1].click()");
     let set = "Object.values(tour[1].choices[1].set)[0]";
-    page.wait(&format!("now.toml.includes({set})"));
+    page.wait(&format!("current.toml.includes({set})"));
     page.run("history.back()");
     page.wait("$('#title').textContent === tour[0].title");
 
-    // Fleets behind each other are sides, and the controls are those of the one in front.
+    // Each tier of a multi-tier system is a side. The controls change the front tier.
     page.run("openFleet(samples.find(({ name }) => name === 'hiccup'))");
     page.wait(
-        "film.results && film.sides.map(({ name }) => name).join() === 'front,service,database'",
+        "animation.results && animation.sides.map(({ name }) => name).join() === 'front,service,database'",
     );
     page.run("player.play(false); player.seek(60)");
     page.wait("/front 0 of .*, database 0 of /.test($('.sentence').textContent)");
-    page.run("change('side 0', () => comparing(0, 'random'))");
-    page.wait("film.results && film.sides.map(({ policy }) => policy).join() === 'random,round_robin,round_robin'");
+    page.run("requestChange('side 0', () => changeForPolicy(0, 'random'))");
+    page.wait("animation.results && animation.sides.map(({ policy }) => policy).join() === 'random,round_robin,round_robin'");
     page.run("player.seek(9)");
     page.wait("/Servers 0 to 3 of database are 100 times slower/.test($('.sentence').textContent)");
 
-    page.run("$('#open-own').click(); $('#new input').value = '0'; $('#new .main').click()");
-    page.wait("$('#own [role=alert]').textContent && $('#new input').ariaInvalid === 'true'");
+    page.run("$('#open-create').click(); $('#new input').value = '0'; $('#new .main').click()");
+    page.wait("$('#create [role=alert]').textContent && $('#new input').ariaInvalid === 'true'");
     page.run("$('#new input').value = '9'; $('#new').elements[3].value = '90/s'; $('#new select').value = 'haproxy_leastconn'; $('#new .main').click()");
-    page.wait("now.accident && film.servers === 9");
+    page.wait("current.test && animation.servers === 9");
     page.run("choosePolicy(0); $('#choose input').value = 'haproxy'; $('#choose input').oninput()");
     assert_eq!(page.run("$('#choose .list b').textContent"), "haproxy");
     assert_eq!(page.console, [""; 0]);
 }
 
 #[test]
-fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
+fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("twelve.toml");
     let (_server, mut page) = open(folder.path(), &[]);
@@ -390,18 +394,18 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
     page.run(&open(SCENARIO));
     page.wait(&format!("{toml}.includes('twelve')"));
 
-    // By keyboard: a step more load.
+    // The arrow key raises the load by one step.
     page.wait("document.querySelector('#toml')?.textContent.includes('60%')");
     page.run("document.querySelector('#sliders input').focus()");
     let key = json!({ "key": "ArrowRight", "windowsVirtualKeyCode": 39 });
     page.send("Input.dispatchKeyEvent", ["keyDown", "keyUp"], key);
     page.wait(&format!("{toml}.includes('65%')"));
 
-    // A click chooses a server: the fourth of twelve.
-    let mut place =
+    // A click selects the fourth of the twelve servers.
+    let mut bounds =
         page.run("document.querySelector('.side canvas').getBoundingClientRect().toJSON()");
     let [x, y, width] =
-        ["x", "y", "width"].map(|name| place[name].take().as_f64().expect("a number"));
+        ["x", "y", "width"].map(|name| bounds[name].take().as_f64().expect("a number"));
     let click = json!({ "x": x + width * 3.5 / 12.0, "y": y + 100.0, "button": "left" });
     page.send(
         "Input.dispatchMouseEvent",
@@ -412,7 +416,7 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
     page.run("document.querySelector('#servers-faults button').click()");
     page.wait("document.querySelector('.events').textContent === 'Down: server 3'");
 
-    // An error stands below its line, and its fix can be used.
+    // An error appears in the editor, with a button that fixes it.
     page.run("document.querySelector('[value=text]').click()");
     page.run("document.querySelector('#toml').focus()");
     page.call("Input.insertText", json!({ "text": "sed = 3 #" }));
@@ -422,7 +426,7 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
         "!document.querySelector('#errors button') && {toml}.includes('seed = 3')"
     ));
 
-    // After two seconds it shows what `lbsim run` says of the file.
+    // After two seconds, the page shows the same results as `lbsim run`.
     let shown = page
         .wait("[...document.querySelectorAll('#results td')].map(cell => cell.textContent).join()");
     let text = page.wait(
@@ -447,7 +451,7 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
         );
     }
 
-    // What real systems have of their own is shown, and what cannot be set is not offered.
+    // Sliders show each proxy's own values. A slider that affects no side is disabled.
     let hangs = SCENARIO
         .replace("timeout = \"1s\"", "")
         .replace("[policy.round_robin]\n[policy.two_choices]\n", HANGS);
@@ -456,7 +460,7 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
     let slider = |name| format!("SLIDERS.findIndex(({{ label }}) => label === '{name}')");
     let shown = |name| format!("$('#sliders').children[{}].textContent", slider(name));
     page.wait(&format!(
-        "film.results && {} === 'Retrieshaproxy: 3, round_robin: 0'",
+        "animation.results && {} === 'Retrieshaproxy: 3, round_robin: 0'",
         shown("Retries")
     ));
     assert_eq!(
@@ -464,15 +468,15 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
         "Servers report everyhaproxy: never, round_robin: 100 ms"
     );
 
-    // Paused, the sentence and the figures are of one moment.
+    // While paused, the sentence and the metrics show the same moment.
     page.run("player.t = 2; player.play(false)");
     page.run("player.t = 3; player.play(false)");
-    let p99 = "document.querySelector('.film dd').textContent";
+    let p99 = "document.querySelector('.animation dd').textContent";
     page.wait(&format!(
         "document.querySelector('.sentence').textContent.includes({p99})"
     ));
 
-    // Requests that hang are seen, at the end as `lbsim run` counts them.
+    // Hanging requests are reported during the run, and counted as by `lbsim run` at its end.
     page.run("player.seek(7)");
     page.wait(
         "/back to normal.*haproxy 0 failed and \\d{2,} more open/.test($('.sentence').textContent)",
@@ -494,7 +498,7 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
         "{end} {expected}"
     );
 
-    page.run("change('side', () => comparing(1, 'nginx'))");
+    page.run("requestChange('side', () => changeForPolicy(1, 'nginx'))");
     page.wait(&format!(
         "$('#sliders').children[{}].lastChild.disabled",
         slider("Servers report every")
@@ -503,7 +507,7 @@ fn a_fleet_can_be_changed_broken_and_edited_and_the_page_says_what_run_says() {
 }
 
 #[test]
-fn reports_draw_their_numbers() {
+fn reports_draw_their_charts() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name);
     std::fs::write(path("twelve.toml"), SCENARIO).expect("written");
@@ -531,7 +535,7 @@ fn reports_draw_their_numbers() {
         );
         assert_eq!(page.console, [""; 0]);
     };
-    // Keys that change together are one axis. Each interval has a part with a line for each policy.
+    // Zipped keys count as one axis. Each heartbeat interval gets a panel with a line per policy.
     let lines = "const form = document.forms[0], first = [count('figure svg'), count('figure g')];
         form.metric.selectedIndex = 1;
         form.oninput();

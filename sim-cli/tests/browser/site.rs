@@ -1,4 +1,4 @@
-//! The web site that `cargo xtask site` has made, below a sub-path of a plain file server.
+//! Tests the website that `cargo xtask site` builds, served from a subdirectory of a static server.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -8,28 +8,30 @@ use serde_json::{Value, json};
 
 use super::{Browser, Process, SCENARIO, has, serve};
 
-/// The digests of films: of a scenario, of a sample with a trace, and of one with fleets behind.
+/// JavaScript that returns the digests of three animations: of a scenario with an expression
+/// policy, of a sample with a trace, and of a multi-tier sample.
 const DIGESTS: &str = "(async () => {
     const digests = [];
-    const sample = asked => samples.find(({ name }) => name === asked).toml;
+    const sample = wanted => samples.find(({ name }) => name === wanted).toml;
     const mine = `[policy.mine]\nlowest = 'ln(active + 2) * latency_ms ^ 0.7 / exp(age_ms / 90)'`;
     for (const toml of [TOML + mine, sample('trace-functions'), sample('hiccup')]) {
-        const film = await ask('/animation', JSON.stringify({ toml }));
-        const digest = await crypto.subtle.digest('SHA-256', await film.arrayBuffer());
-        digests.push(`${film.status} ${new Uint8Array(digest).toHex()}`);
+        const animation = await callApi('/animation', JSON.stringify({ toml }));
+        const digest = await crypto.subtle.digest('SHA-256', await animation.arrayBuffer());
+        digests.push(`${animation.status} ${new Uint8Array(digest).toHex()}`);
     }
     return digests;
 })()";
 
-/// What a drill of a small fleet says first. On the site several workers share its runs.
-const ACCIDENTS: &str = "(async () => {
+/// JavaScript that returns the first progress line of a small drill. On the website, several
+/// workers share its runs.
+const FIRST_DRILL_LINE: &str = "(async () => {
     const stops = new AbortController(), edits = [{ set: 'workload.arrivals.poisson.rate', to: '50/s' }];
-    const lines = new Reader((await ask('/drill', JSON.stringify({ toml: TOML, edits }), stops.signal)).body);
+    const lines = new StreamReader((await callApi('/drill', JSON.stringify({ toml: TOML, edits }), stops.signal)).body);
     return lines.line().finally(() => stops.abort());
 })()";
 
 #[test]
-fn the_site_has_the_same_films_and_drills_as_the_program() {
+fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
     let folder = tempfile::tempdir().expect("a folder");
     let site = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/site");
     assert!(site.exists(), "`cargo xtask site` makes it");
@@ -63,21 +65,21 @@ fn the_site_has_the_same_films_and_drills_as_the_program() {
         json!({ "url": format!("{address}below/") }),
     );
     let scenario = json!(SCENARIO).to_string();
-    let answers = |page: &mut Browser| {
-        page.wait("typeof player === 'object' && player.film?.reach");
-        page.run("running.abort(); player.play(false)");
-        [DIGESTS, ACCIDENTS].map(|asked| page.run(&asked.replace("TOML", &scenario)))
+    let responses = |page: &mut Browser| {
+        page.wait("typeof player === 'object' && player.animation?.framesLoaded");
+        page.run("animationAbort.abort(); player.play(false)");
+        [DIGESTS, FIRST_DRILL_LINE].map(|script| page.run(&script.replace("TOML", &scenario)))
     };
-    let on_site = answers(&mut page);
-    let is_film = |film: &Value| film.as_str().is_some_and(|film| film.starts_with("200 "));
+    let on_site = responses(&mut page);
+    let is_success = |digest: &Value| digest.as_str().is_some_and(|digest| digest.starts_with("200 "));
     assert!(
-        on_site[0].as_array().expect("a list").iter().all(is_film),
+        on_site[0].as_array().expect("a list").iter().all(is_success),
         "{}",
         on_site[0]
     );
     has(&on_site[1], "Your worst accident");
-    let _program = serve(&mut page, &[]);
-    assert_eq!(on_site, answers(&mut page));
+    let _lbsim_ui = serve(&mut page, &[]);
+    assert_eq!(on_site, responses(&mut page));
 
     page.call(
         "Page.navigate",

@@ -20,7 +20,7 @@ const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
 const PAGE_DIRECTORIES: [&str; 4] = ["", "docs", "data", "notebooks"];
 const PAGE_TEMPLATE: &str = include_str!("../../site/document.html");
 /// Script tags that load the WebAssembly engine, followed by the page's own script tag.
-const ENGINE_SCRIPTS: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"program.js\">";
+const ENGINE_SCRIPTS: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"state.js\">";
 /// A content security policy that allows loading from the site itself and compiling WebAssembly.
 const SECURITY_POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
      connect-src 'self' data:; img-src 'self' data:; style-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'\">\n\
@@ -67,7 +67,7 @@ fn main() -> Result<()> {
     let site_url = std::env::var("LBSIM_SITE").map(|url| format!("{}/", url.trim_end_matches('/')));
     let head = LINK_PREVIEW.replace("ADDRESS", &site_url.unwrap_or_default()) + SECURITY_POLICY;
     let page = page
-        .replace("<script src=\"program.js\">", ENGINE_SCRIPTS)
+        .replace("<script src=\"state.js\">", ENGINE_SCRIPTS)
         .replace("<title>", &head);
     fs::write(site.join("index.html"), page)?;
     Pages {

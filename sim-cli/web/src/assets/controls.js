@@ -1,57 +1,103 @@
-// What the user can change and break in a fleet.
+// The sliders that change a fleet, and the buttons that inject faults. Each produces edits of the
+// scenario's text, which the API applies.
 'use strict';
 
-// ---- Sliders ----------------------------------------------------------------------------------------------------
+// ---- Sliders ------------------------------------------------------------------------------------
 
-/** 1, 2, 5, 10 ... from `first` to `last`. */
-function series(first, last) {
-  const all = [];
-  for (let power = 1; power <= last; power *= 10) all.push(power, 2 * power, 5 * power);
-  return all.filter(value => value >= first && value <= last);
+/** Returns the numbers of the series 1, 2, 5, 10, 20 ... between `first` and `last`. */
+function niceNumbers(first, last) {
+  const numbers = [];
+  for (let power = 1; power <= last; power *= 10) numbers.push(power, 2 * power, 5 * power);
+  return numbers.filter(value => value >= first && value <= last);
 }
-const set = (path, value) => [{ set: path, to: String(value) }];
-const slowed = () => film.events.find(event => event.kind === 'slow' && event.factor && event.fault !== null);
-const time = ms => ms === Infinity ? 'never' : duration(ms);
-/** Whether a side has a value of its own for a key of all policies. */
-const hasOwn = key => ({ own }) => key.split('.').reduce((table, part) => table?.[part], own) !== undefined;
-const OWN = 'The file sets it for each policy.';
-/** What holds on a side (`present`, none if it does not apply), the edits that set another value for all, and whether a
- *  side does not get it (`fixed`). The first three are always shown. */
+const setEdit = (path, value) => [{ set: path, to: String(value) }];
+const slowFault = () =>
+  animation.events.find(event => event.kind === 'slow' && event.factor && event.fault !== null);
+const formatInterval = ms => (ms === Infinity ? 'never' : formatDuration(ms));
+/** Returns a test for whether a side's policy overrides the scenario's value of `key`. */
+const isSetPerPolicy =
+  key =>
+  ({ own: overrides }) =>
+    key.split('.').reduce((table, part) => table?.[part], overrides) !== undefined;
+const SET_PER_POLICY = 'The file sets it for each policy.';
+/**
+ * The sliders. The first three are always visible. Each has:
+ * - `values` and `format`: the positions and their labels
+ * - `valueOn(side)`: the current value, or `null` if the slider does not apply
+ * - `edits(value)`: the edits that set a new value for all sides
+ * - `isFixed(side)` and `fixedReason`, optionally: whether the slider cannot affect a side, and why
+ */
 const SLIDERS = [
   {
-    label: 'Load', values: Array.from({ length: 29 }, (_, step) => 10 + 5 * step),
-    say: value => `${value} % of capacity`,
-    present: () => film.load_key && film.load * 100, edits: value => set(film.load_key, quoted(`${value}%`)),
-  }, {
-    label: 'Servers', say: value => `${number(value)}${film.groups.length > 1 ? ' in the first group' : ''}`,
-    values: [2, 3, 4, 6, 8, 10, 12, 15, 20, 30, 40, 60, 80, 100, 150, 200, 400, 1000, 2000, 4000, 10000],
-    present: () => film.groups[0].count, edits: value => set('servers.0.count', value),
-  }, {
-    label: 'One server is slower', values: [1, 2, 5, 10, 50], say: value => value === 1 ? 'no' : `${value} times`,
-    present: () => slowed()?.factor ?? 1, edits: slow,
-  }, {
-    label: 'Load balancers', values: [1, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 50, 100], say: number,
-    present: () => film.nodes, edits: value => set('nodes.count', value),
-  }, {
-    label: 'Servers report every', values: series(1, 5000), say: time,
-    present: side => side.heartbeat_ms ?? Infinity, edits: value => set('heartbeat.interval', quoted(`${value}ms`)),
-    fixed: side => side.heartbeat_ms === null, why: 'Servers do not report to these load balancers.',
-  }, {
-    label: 'Clients give up after', values: [...series(100, 10000), Infinity], say: time,
-    present: side => side.timeout_ms ?? Infinity, fixed: hasOwn('workload.timeout'), why: OWN,
-    edits: value => value < Infinity ? set('workload.timeout', quoted(`${value}ms`)) : [{ remove: 'workload.timeout' }],
-  }, {
-    label: 'Retries', values: [0, 1, 2, 3, 4, 5], say: number,
-    present: side => side.retries, fixed: hasOwn('workload.retries.max'), why: OWN,
-    edits: value => set('workload.retries.max', value),
+    label: 'Load',
+    values: Array.from({ length: 29 }, (_, step) => 10 + 5 * step),
+    format: value => `${value} % of capacity`,
+    valueOn: () => animation.load_key && animation.load * 100,
+    edits: value => setEdit(animation.load_key, quote(`${value}%`)),
+  },
+  {
+    label: 'Servers',
+    format: value =>
+      `${formatCount(value)}${animation.groups.length > 1 ? ' in the first group' : ''}`,
+    values: [
+      2, 3, 4, 6, 8, 10, 12, 15, 20, 30, 40, 60, 80, 100, 150, 200, 400, 1000, 2000, 4000, 10000,
+    ],
+    valueOn: () => animation.groups[0].count,
+    edits: value => setEdit('servers.0.count', value),
+  },
+  {
+    label: 'One server is slower',
+    values: [1, 2, 5, 10, 50],
+    format: value => (value === 1 ? 'no' : `${value} times`),
+    valueOn: () => slowFault()?.factor ?? 1,
+    edits: slowdownEdits,
+  },
+  {
+    label: 'Load balancers',
+    values: [1, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 50, 100],
+    format: formatCount,
+    valueOn: () => animation.nodes,
+    edits: value => setEdit('nodes.count', value),
+  },
+  {
+    label: 'Servers report every',
+    values: niceNumbers(1, 5000),
+    format: formatInterval,
+    valueOn: side => side.heartbeat_ms ?? Infinity,
+    edits: value => setEdit('heartbeat.interval', quote(`${value}ms`)),
+    isFixed: side => side.heartbeat_ms === null,
+    fixedReason: 'Servers do not report to these load balancers.',
+  },
+  {
+    label: 'Clients give up after',
+    values: [...niceNumbers(100, 10000), Infinity],
+    format: formatInterval,
+    valueOn: side => side.timeout_ms ?? Infinity,
+    isFixed: isSetPerPolicy('workload.timeout'),
+    fixedReason: SET_PER_POLICY,
+    edits: value =>
+      value < Infinity
+        ? setEdit('workload.timeout', quote(`${value}ms`))
+        : [{ remove: 'workload.timeout' }],
+  },
+  {
+    label: 'Retries',
+    values: [0, 1, 2, 3, 4, 5],
+    format: formatCount,
+    valueOn: side => side.retries,
+    isFixed: isSetPerPolicy('workload.retries.max'),
+    fixedReason: SET_PER_POLICY,
+    edits: value => setEdit('workload.retries.max', value),
   },
 ];
-/** Changes the first slow server, or adds one at the moment shown. */
-function slow(factor) {
-  const event = slowed();
-  if (event && factor > 1) return set(`faults.${event.fault}.slow.factor`, factor);
+/** Returns the edits that change the first slowdown fault, or add one at the current time. */
+function slowdownEdits(factor) {
+  const event = slowFault();
+  if (event && factor > 1) return setEdit(`faults.${event.fault}.slow.factor`, factor);
   if (event) return [{ remove: `faults.${event.fault}` }];
-  return factor > 1 ? [fault(`slow = { servers = "${written($('#servers').value)}", factor = ${factor} }`)] : [];
+  return factor > 1
+    ? [addFaultEdit(`slow = { servers = "${toIdRange($('#servers').value)}", factor = ${factor} }`)]
+    : [];
 }
 
 function showSlider(index, text) {
@@ -60,118 +106,170 @@ function showSlider(index, text) {
   input.setAttribute('aria-valuetext', text);
 }
 
-function makeSliders() {
-  $('#sliders').append(...SLIDERS.map(({ label, values, say, edits }, index) => {
-    const input = make('input', { type: 'range', min: 0, max: values.length - 1 });
-    input.oninput = () => {
-      const value = values[input.value];
-      showSlider(index, say(value));
-      change(label, () => ({ edits: edits(value) }));
-    };
-    return make('label', {}, label, make('output'), make('small'), input);
-  }));
+function initSliders() {
+  $('#sliders').append(
+    ...SLIDERS.map(({ label, values, format, edits }, index) => {
+      const input = createElement('input', { type: 'range', min: 0, max: values.length - 1 });
+      input.oninput = () => {
+        const value = values[input.value];
+        showSlider(index, format(value));
+        requestChange(label, () => ({ edits: edits(value) }));
+      };
+      return createElement(
+        'label',
+        {},
+        label,
+        createElement('output'),
+        createElement('small'),
+        input,
+      );
+    }),
+  );
 }
 
-/** Shows the film's values, except where a newer one waits. */
+/** Updates the controls from the animation. A slider with a pending change keeps its position. */
 function showControls() {
-  SLIDERS.forEach(({ label, values, say, present, fixed = () => false, why }, index) => {
-    const element = $('#sliders').children[index], [, note, input] = element.children, held = film.free.map(present);
-    element.hidden = held[0] === null || held[0] === undefined;
-    if (element.hidden || wanted.has(label)) return;
-    const free = held.filter((_, side) => !fixed(film.free[side]));
-    input.disabled = !free.length;
-    // The largest: to raise it lowers no side.
-    const value = Math.max(...input.disabled ? held : free);
-    input.value = Math.max(0, values.findLastIndex(each => each <= value * 1.001));
-    const texts = held.map(value => say(+value.toPrecision(3))), differ = new Set(texts).size > 1;
-    showSlider(index, differ ? '' : texts[0]);
-    const each = film.free.map(({ policy }, side) => `${policy}: ${texts[side]}`);
-    note.textContent = [differ ? each.join(', ') : '', input.disabled ? why : ''].filter(Boolean).join('. ');
-  });
+  SLIDERS.forEach(
+    ({ label, values, format, valueOn, isFixed = () => false, fixedReason }, index) => {
+      const slider = $('#sliders').children[index],
+        [, note, input] = slider.children,
+        sideValues = animation.editableSides.map(valueOn);
+      slider.hidden = sideValues[0] === null || sideValues[0] === undefined;
+      if (slider.hidden || pendingChanges.has(label)) return;
+      const adjustable = sideValues.filter((_, side) => !isFixed(animation.editableSides[side]));
+      input.disabled = !adjustable.length;
+      // Show the largest value, so that moving the slider up lowers it on no side.
+      const value = Math.max(...(input.disabled ? sideValues : adjustable));
+      input.value = Math.max(
+        0,
+        values.findLastIndex(option => option <= value * 1.001),
+      );
+      const texts = sideValues.map(value => format(+value.toPrecision(3))),
+        differ = new Set(texts).size > 1;
+      showSlider(index, differ ? '' : texts[0]);
+      const perSide = animation.editableSides.map(
+        ({ policy }, side) => `${policy}: ${texts[side]}`,
+      );
+      note.textContent = [differ ? perSide.join(', ') : '', input.disabled ? fixedReason : '']
+        .filter(Boolean)
+        .join('. ');
+    },
+  );
   showDrill();
   showAbout();
-  document.title = `lbsim: ${film.name}`;
-  $('#undo').disabled = !past.length;
+  document.title = `lbsim: ${animation.name}`;
+  $('#undo').disabled = !undoStack.length;
 }
 
-// ---- Faults -----------------------------------------------------------------------------------------------------
+// ---- Faults -------------------------------------------------------------------------------------
 
-/** A fault from the moment shown on, for a fifth of the run if it ends at all. */
-function fault(what, ends = true) {
-  const lasts = ends ? `for = ${milliseconds(film.duration_s / 5)}, ` : '';
-  return { add: 'faults', to: `{ at = ${milliseconds(player.t)}, ${lasts}${what} }` };
+/**
+ * Returns the edit that adds a fault at the current time. A temporary one lasts a fifth of the run.
+ */
+function addFaultEdit(faultToml, isTemporary = true) {
+  const durationKey = isTemporary ? `for = ${tomlDuration(animation.duration_s / 5)}, ` : '';
+  return { add: 'faults', to: `{ at = ${tomlDuration(player.t)}, ${durationKey}${faultToml} }` };
 }
-/** The ids that a user names, as the file writes them: `3` is `3..4`, and `3-5` is `3..6`. `30%` and `all` stay. */
-function written(ids) {
+/**
+ * Converts the user's IDs to the notation of scenarios: `3` becomes `3..4`, and `3-5` becomes
+ * `3..6`. `30%` and `all` are unchanged.
+ */
+function toIdRange(ids) {
   const [, first, last = first] = /^\s*(\d+)\s*(?:(?:-|–|to)\s*(\d+)\s*)?$/.exec(ids) ?? [];
   return first === undefined ? ids.trim() : `${first}..${Number(last) + 1}`;
 }
-/** What can be broken, and the faults that do it to `ids`, as the file writes them. */
+/** The fault buttons by target and label. Each returns the edits that apply its fault to `ids`. */
 const FAULTS = {
   servers: {
-    Kill: ids => [fault(`crash = { servers = "${ids}" }`)],
-    Errors: ids => [fault(`fail_fast = { servers = "${ids}" }`)],
-    Hang: ids => [fault(`crash = { servers = "${ids}", silent = true }`)],
-    Slow: ids => [fault(`slow = { servers = "${ids}", factor = 5 }`)],
-    Drain: ids => [fault(`drain = { servers = "${ids}" }`)],
+    Kill: ids => [addFaultEdit(`crash = { servers = "${ids}" }`)],
+    Errors: ids => [addFaultEdit(`fail_fast = { servers = "${ids}" }`)],
+    Hang: ids => [addFaultEdit(`crash = { servers = "${ids}", silent = true }`)],
+    Slow: ids => [addFaultEdit(`slow = { servers = "${ids}", factor = 5 }`)],
+    Drain: ids => [addFaultEdit(`drain = { servers = "${ids}" }`)],
     Add: addServers,
   },
   nodes: {
-    Kill: ids => [fault(`node_crash = { nodes = "${ids}" }`)],
-    'Cut off': ids => [fault(`partition = { a = { nodes = "${ids}" }, b = { servers = "0..${film.servers}" } }`)],
-    Leave: ids => [fault(`node_leave = { nodes = "${ids}" }`)],
+    Kill: ids => [addFaultEdit(`node_crash = { nodes = "${ids}" }`)],
+    'Cut off': ids => [
+      addFaultEdit(
+        `partition = { a = { nodes = "${ids}" }, b = { servers = "0..${animation.servers}" } }`,
+      ),
+    ],
+    Leave: ids => [addFaultEdit(`node_leave = { nodes = "${ids}" }`)],
   },
 };
-/** A tenth more servers, like those of the first group. */
+/** Returns the edits that add 10% more servers to the first group. */
 function addServers() {
-  const [{ name, count }] = film.groups, group = name ?? 'servers', more = Math.max(1, Math.round(count / 10));
-  const added = fault(`add = { group = "${group}", count = ${more} }`, false);
-  return name ? [added] : [...set('servers.0.name', quoted(group)), added];
+  const [{ name, count }] = animation.groups,
+    group = name ?? 'servers',
+    extra = Math.max(1, Math.round(count / 10));
+  const added = addFaultEdit(`add = { group = "${group}", count = ${extra} }`, false);
+  return name ? [added] : [...setEdit('servers.0.name', quote(group)), added];
 }
 
-function makeFaults() {
-  for (const [of, actions] of Object.entries(FAULTS)) {
-    $(`#${of}-faults`).append(...Object.entries(actions).map(([name, edits]) => make('button', {
-      className: 'plain', textContent: name,
-      onclick: () => change(`${of} ${name}`, () => ({ edits: edits(written($(`#${of}`).value)) })),
-    })));
+function initFaultButtons() {
+  for (const [target, actions] of Object.entries(FAULTS)) {
+    $(`#${target}-faults`).append(
+      ...Object.entries(actions).map(([name, edits]) =>
+        createElement('button', {
+          className: 'plain',
+          textContent: name,
+          onclick: () =>
+            requestChange(`${target} ${name}`, () => ({
+              edits: edits(toIdRange($(`#${target}`).value)),
+            })),
+        }),
+      ),
+    );
   }
 }
 
 function chooseServers(first, last) {
   $('#servers').value = first === last ? first : `${first}-${last}`;
-  player.paint();
+  player.refreshTheme();
 }
 
-/** What the controls say of the moment shown. */
-function showMoment(film, i) {
+/** Updates the fault controls with the time and the open requests of frame `i`. */
+function showMoment(animation, i) {
   if (isStory()) return;
   $('#when').textContent = `at ${player.t.toFixed(1)} s`;
-  const [first, end] = written($('#servers').value).split('..').map(Number);
-  player.chosen = end > first ? [first, end - 1] : [0, -1];
-  const open = film.free.map(({ frames }) => number(total(frames[i].open.subarray(first, end))));
-  const there = end > first && `Open requests at ${targets({ of: 'servers', ids: [[first, end - 1]] })}: `;
-  $('#there').textContent = there ? `${there}${open.join(' left, ')}${open[1] ? ' right' : ''}.` : '';
+  const [first, end] = toIdRange($('#servers').value).split('..').map(Number);
+  player.selection = end > first ? [first, end - 1] : [0, -1];
+  const open = animation.editableSides.map(({ frames }) =>
+    formatCount(sumOf(frames[i].open.subarray(first, end))),
+  );
+  const label =
+    end > first &&
+    `Open requests at ${describeTargets({ of: 'servers', ids: [[first, end - 1]] })}: `;
+  $('#there').textContent = label
+    ? `${label}${open.join(' left, ')}${open[1] ? ' right' : ''}.`
+    : '';
 }
 
-/** A dialog that changes or deletes a fault. */
+/** Opens the dialog that changes or deletes a fault. */
 function openFault(event) {
-  const dialog = $('#fault'), path = `faults.${event.fault}`;
+  const dialog = $('#fault'),
+    path = `faults.${event.fault}`;
   const { from, to, factor } = dialog.querySelector('form').elements;
-  dialog.querySelector('p').textContent = `${capital(event.text)}.`;
+  dialog.querySelector('p').textContent = `${capitalize(event.text)}.`;
   [from.value, to.value, factor.value] = [event.from_s, event.to_s ?? '', event.factor ?? ''];
   factor.parentElement.hidden = !event.factor;
-  const lasts = () => {
-    if (to.value) return set(`${path}.for`, milliseconds(to.value - from.value));
+  const durationEdits = () => {
+    if (to.value) return setEdit(`${path}.for`, tomlDuration(to.value - from.value));
     return event.to_s === null ? [] : [{ remove: `${path}.for` }];
   };
-  const slower = () => event.factor ? set(`${path}.slow.factor`, factor.value) : [];
+  const factorEdits = () => (event.factor ? setEdit(`${path}.slow.factor`, factor.value) : []);
   const edits = {
     delete: () => [{ remove: path }],
-    change: () => [...set(`${path}.at`, milliseconds(from.value)), ...lasts(), ...slower()],
+    change: () => [
+      ...setEdit(`${path}.at`, tomlDuration(from.value)),
+      ...durationEdits(),
+      ...factorEdits(),
+    ],
   };
   dialog.returnValue = '';
-  dialog.onclose = () => edits[dialog.returnValue] && change(path, () => ({ edits: edits[dialog.returnValue]() }));
+  dialog.onclose = () =>
+    edits[dialog.returnValue] &&
+    requestChange(path, () => ({ edits: edits[dialog.returnValue]() }));
   dialog.showModal();
 }
-

@@ -1,66 +1,101 @@
-// The scenario as text, with errors in their lines.
+// The text editor for the scenario. It shows each error below its line.
 'use strict';
 
-let errors = [], typed;
-/** Each line is an element of its own, so that there is room for errors below it. */
-const lines = () => [...$('#toml').children];
-const text = () => lines().map(line => line.textContent).join('\n');
-function write(text) {
-  $('#toml').replaceChildren(...text.split('\n').map(line => make('div', {}, line || make('br'))));
+let scenarioErrors = [],
+  typingTimer;
+/**
+ * Returns the lines of the editor. Each is its own element, so that it can make room for errors.
+ */
+const editorLines = () => [...$('#toml').children];
+const editorText = () =>
+  editorLines()
+    .map(line => line.textContent)
+    .join('\n');
+function setEditorText(text) {
+  $('#toml').replaceChildren(
+    ...text.split('\n').map(line => createElement('div', {}, line || createElement('br'))),
+  );
 }
-/** The names of the sections `[policy.NAME]`. */
-const sections = toml => [...toml.matchAll(/^\s*\[policy\.(?:([\w-]+)|"(.+?)")\]/gm)].map(([, name, quoted]) => name ?? quoted);
-/** A policy that was just written is shown, and one that was deleted no longer. */
-const check = () => change('text', () => {
-  const toml = text(), before = sections(now.toml), after = sections(toml);
-  const stays = name => after.includes(name) || !before.includes(name);
-  const added = after.find(name => !before.includes(name)), first = film?.free.map(({ policy }) => policy).find(stays);
-  if (added && first && added !== first) return { toml, sides: [first, added] };
-  return { toml, sides: now.sides.every(stays) ? now.sides : [] };
-});
+/** Returns the names of the `[policy.NAME]` sections in a scenario. */
+const policySections = toml =>
+  [...toml.matchAll(/^\s*\[policy\.(?:([\w-]+)|"(.+?)")\]/gm)].map(
+    ([, name, quoted]) => name ?? quoted,
+  );
+/**
+ * Animates the editor's text. A policy that was just added is shown, and a deleted one is dropped.
+ */
+const submitEditorText = () =>
+  requestChange('text', () => {
+    const toml = editorText(),
+      before = policySections(current.toml),
+      after = policySections(toml);
+    const isKept = name => after.includes(name) || !before.includes(name);
+    const added = after.find(name => !before.includes(name)),
+      first = animation?.editableSides.map(({ policy }) => policy).find(isKept);
+    if (added && first && added !== first) return { toml, sides: [first, added] };
+    return { toml, sides: current.sides.every(isKept) ? current.sides : [] };
+  });
 
-function showErrors(found) {
-  errors = found;
-  $('#undo').disabled = !past.length && !found.length;
-  for (const line of lines()) line.removeAttribute('style');
+function showErrors(errors) {
+  scenarioErrors = errors;
+  $('#undo').disabled = !undoStack.length && !errors.length;
+  for (const line of editorLines()) line.removeAttribute('style');
   $('#errors').replaceChildren();
-  for (const error of errors) {
-    const line = lines()[Math.min(error.line ?? 1, lines().length) - 1];
-    const room = parseFloat(line.style.paddingBottom || 0);
-    const buttons = fixes(error).map(([name, ...change]) =>
-      make('button', { className: 'plain', textContent: name, onclick: () => use(line, ...change) }));
-    const message = make('div', {}, make('b', {}, error.text), `${help(error)} `, ...buttons);
+  for (const error of scenarioErrors) {
+    const line = editorLines()[Math.min(error.line ?? 1, editorLines().length) - 1];
+    const padding = parseFloat(line.style.paddingBottom || 0);
+    const buttons = quickFixes(error).map(([name, ...change]) =>
+      createElement('button', {
+        className: 'plain',
+        textContent: name,
+        onclick: () => applyQuickFix(line, ...change),
+      }),
+    );
+    const message = createElement(
+      'div',
+      {},
+      createElement('b', {}, error.text),
+      `${formatHint(error)} `,
+      ...buttons,
+    );
     $('#errors').append(message);
     message.style.top = `${line.offsetTop + line.offsetHeight}px`;
-    line.style.paddingBottom = `${room + message.offsetHeight}px`;
+    line.style.paddingBottom = `${padding + message.offsetHeight}px`;
     line.style.backgroundSize = '100% 1.5em';
   }
 }
 
-/** What can be put in place of an error, if its fix says so: "did you mean `count`?", "add count = 5". Each is the name
- *  of the change, the columns it replaces, and the text for them. */
-function fixes({ fix, line, column, end_line, end_column }) {
+/**
+ * Returns the replacements that an error's hint suggests, as in "did you mean `count`?" or "add
+ * count = 5". Each is an array of a button label, a start column, an end column and the new text.
+ */
+function quickFixes({ fix, line, column, end_line, end_column }) {
   const added = /^add (.+ = .+)$/.exec(fix ?? '');
   if (added) return [[`Add ${added[1]}`, Infinity, Infinity, `\n${added[1]}`]];
   if (line !== end_line || !/^(did you mean|write) ["`]/.test(fix ?? '')) return [];
-  return [...fix.matchAll(/`([^`]+)`|("[^"]+")/g)].map(([, key, value]) =>
-    [`Use ${key ?? value}`, column - 1, end_column - 1, key ?? value]);
+  return [...fix.matchAll(/`([^`]+)`|("[^"]+")/g)].map(([, key, value]) => [
+    `Use ${key ?? value}`,
+    column - 1,
+    end_column - 1,
+    key ?? value,
+  ]);
 }
 
-function use(line, start, end, value) {
-  const old = line.textContent, repaired = old.slice(0, start) + value + old.slice(end);
-  line.replaceWith(...repaired.split('\n').map(line => make('div', {}, line)));
-  check();
+function applyQuickFix(line, start, end, value) {
+  const old = line.textContent,
+    repaired = old.slice(0, start) + value + old.slice(end);
+  line.replaceWith(...repaired.split('\n').map(line => createElement('div', {}, line)));
+  submitEditorText();
 }
 
-function makeEditor() {
+function initEditor() {
   const toml = $('#toml');
   toml.oninput = () => {
-    // No film of the drill replaces what is typed.
-    follows = false;
-    now.accident &&= { ...now.accident, isChanged: true };
-    clearTimeout(typed);
-    typed = setTimeout(check, 300);
+    // The drill must not replace the text while the user types.
+    followsWorst = false;
+    current.test &&= { ...current.test, isChanged: true };
+    clearTimeout(typingTimer);
+    typingTimer = setTimeout(submitEditorText, 300);
   };
   toml.onpaste = event => {
     event.preventDefault();
@@ -69,11 +104,11 @@ function makeEditor() {
   const tabs = document.querySelectorAll('aside > .choice button');
   for (const tab of tabs) {
     tab.onclick = () => {
-      for (const each of tabs) {
-        each.setAttribute('aria-pressed', each === tab);
-        $(`#${each.value}`).hidden = each !== tab;
+      for (const other of tabs) {
+        other.setAttribute('aria-pressed', other === tab);
+        $(`#${other.value}`).hidden = other !== tab;
       }
-      showErrors(errors);
+      showErrors(scenarioErrors);
     };
   }
 }

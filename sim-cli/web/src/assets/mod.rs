@@ -17,14 +17,14 @@ const PAGE: &str = include_str!("page.html");
 
 const PAGE_ASSETS: &[Asset] = &assets![
     "page.css",
-    "program.js",
+    "state.js",
     "drill.js",
     "share.js",
     "controls.js",
-    "lists.js",
+    "picker.js",
     "editor.js",
     "story.js",
-    "own.js",
+    "create.js",
     "page.js",
 ];
 

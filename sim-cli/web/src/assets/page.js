@@ -1,22 +1,23 @@
-// The page as a whole: its bar, and what its address names.
+// Starts the page, sets up its toolbar, and routes by the URL fragment. This script is loaded last.
 'use strict';
 
-function makeBar() {
+function initToolbar() {
   $('#samples').onclick = chooseSample;
   document.body.classList.toggle('site', isSite);
-  $('#open-own').onclick = () => $('#own').showModal();
+  $('#open-create').onclick = () => $('#create').showModal();
   $('#undo').onclick = undo;
   document.addEventListener('keydown', event => {
     if (event.key !== 'z' || !(event.ctrlKey || event.metaKey) || isStory()) return;
-    if (event.target.closest('[contenteditable], input:not([type=range]), textarea')) return; // They have their own.
+    // Text fields have their own undo.
+    if (event.target.closest('[contenteditable], input:not([type=range]), textarea')) return;
     event.preventDefault();
     undo();
   });
-  $('#save').onclick = () => save(now.toml);
-  $('#copy').onclick = () => copy(now.toml, 'Copied.');
-  $('#link').onclick = async () => copyLink(await link(player.t));
-  $('#share-it').onclick = () => share().catch(error => tell(`No picture: ${error.message}`));
-  $('#notice').onclick = () => tell('');
+  $('#save').onclick = () => saveScenario(current.toml);
+  $('#copy').onclick = () => copyToClipboard(current.toml, 'Copied.');
+  $('#link').onclick = async () => copyLink(await createLink(player.t));
+  $('#share-it').onclick = () => share().catch(error => notify(`No picture: ${error.message}`));
+  $('#notice').onclick = () => notify('');
   for (const button of document.querySelectorAll('.more')) {
     button.onclick = () => {
       const isOpen = button.parentElement.classList.toggle('all');
@@ -24,64 +25,82 @@ function makeBar() {
       button.setAttribute('aria-expanded', isOpen);
     };
   }
-  for (const button of document.querySelectorAll('dialog .close')) button.onclick = () => button.closest('dialog').close();
-  const theme = (name, isDark) => {
-    document.documentElement.style.colorScheme = name;
+  for (const button of document.querySelectorAll('dialog .close'))
+    button.onclick = () => button.closest('dialog').close();
+  const setTheme = (colorScheme, isDark) => {
+    document.documentElement.style.colorScheme = colorScheme;
     $('#theme').textContent = isDark ? 'Light' : 'Dark';
-    player.paint();
+    $('#theme').onclick = () => setTheme(isDark ? 'light' : 'dark', !isDark);
+    player.refreshTheme();
   };
-  $('#theme').onclick = ({ target }) => theme(target.textContent.toLowerCase(), target.textContent === 'Dark');
-  theme('', matchMedia('(prefers-color-scheme: dark)').matches);
+  setTheme('', matchMedia('(prefers-color-scheme: dark)').matches);
 }
 
-const FLEET = { onPolicy: choosePolicy, onServers: chooseServers, onFault: openFault };
-const player = new Player($('#film'), { keys: document, onFrame: showMoment });
+const FLEET_HANDLERS = { onPolicy: choosePolicy, onServers: chooseServers, onFault: openFault };
+const player = new Player($('#animation'), { keys: document, onFrame: showMoment });
 
-/** Places have names in addresses, also behind a token. */
-const PLACE = /^(?:(.*)\.)?(start|fleet|tour-\d+|sample\.[\w-]+)$/;
-/** Shows what the address names, or the fleet that was here before. */
-function arrive() {
-  const [name, sample] = location.hash.slice(1).split('.'), { t = 0, ...kept } = history.state ?? {};
+/** Matches a URL fragment that names a route. A token or an encoded state may precede the route. */
+const ROUTE = /^(?:(.*)\.)?(start|fleet|tour-\d+|sample\.[\w-]+)$/;
+/** Shows the route in the URL, or the fleet that the history entry has saved. */
+function showRoute() {
+  const [name, sample] = location.hash.slice(1).split('.'),
+    { t = 0, ...saved } = history.state ?? {};
   history.replaceState({ ...history.state, token }, '');
-  const number = Number(/^tour-(\d+)$/.exec(name)?.[1]) - 1;
-  if (tour[number]) return showStep(number);
+  const stepIndex = Number(/^tour-(\d+)$/.exec(name)?.[1]) - 1;
+  if (tour[stepIndex]) return showStep(stepIndex);
   const toml = samples.find(({ name }) => name === sample)?.toml;
-  const state = kept.toml ? kept : { toml, sides: [], accident: null };
+  const state = saved.toml ? saved : { toml, sides: [], test: null };
   if (!state.toml) return showStart();
-  show('fleet');
-  [past, isOwn, follows, player.t] = [[], Boolean(state.isOwn), Boolean(state.follows), t];
+  showView('fleet');
+  [undoStack, isUserFleet, followsWorst, player.t] = [
+    [],
+    Boolean(state.isUserFleet),
+    Boolean(state.followsWorst),
+    t,
+  ];
   $('#list').replaceChildren();
-  for (const part of document.querySelectorAll('#controls details')) part.open = isOwn === (part.id === 'accidents');
-  player.play(player.moves);
-  last = null; // The film is still that of another fleet.
-  change('open', () => state);
+  for (const part of document.querySelectorAll('#controls details'))
+    part.open = isUserFleet === (part.id === 'tests');
+  player.play(player.allowsMotion);
+  // The animation still shows the previous fleet.
+  lastChangeKey = null;
+  requestChange('open', () => state);
 }
 
 async function start() {
-  const hash = location.hash.slice(1), [, before = '', place = ''] = PLACE.exec(hash) ?? [hash, hash];
-  const [secret, packed] = isSite ? ['', before] : before.split('.'), kept = history.state ?? {};
-  token = secret || kept.token;
-  history.replaceState({ ...kept, token }, '', location.pathname + (place && `#${place}`));
-  const choices = await (await ask('/choices')).json();
-  ({ policies, samples, tour, start: opening } = choices);
-  makeBar();
-  makeSliders();
-  makeFaults();
-  makeEditor();
-  makeOwn(choices.questions);
-  $('#accidents').ontoggle = () => film && last && keepDrilling();
+  const hash = location.hash.slice(1),
+    [, prefix = '', route = ''] = ROUTE.exec(hash) ?? [hash, hash];
+  const [secret, packed] = isSite ? ['', prefix] : prefix.split('.'),
+    saved = history.state ?? {};
+  token = secret || saved.token;
+  history.replaceState({ ...saved, token }, '', location.pathname + (route && `#${route}`));
+  const choices = await (await callApi('/choices')).json();
+  ({ policies, samples, tour, start: startScenario } = choices);
+  initToolbar();
+  initSliders();
+  initFaultButtons();
+  initEditor();
+  initCreateDialog(choices.questions);
+  $('#tests').ontoggle = () => animation && lastChangeKey && ensureDrill();
   addEventListener('popstate', () => {
     const hash = location.hash.slice(1);
-    if (hash && !PLACE.test(hash)) return location.reload(); // A link to a fleet.
-    arrive();
-    $('#title').focus({ preventScroll: true }); // What a keyboard reaches next, and what is read aloud.
+    // The fragment is an encoded state, which is only read at startup.
+    if (hash && !ROUTE.test(hash)) return location.reload();
+    showRoute();
+    // Keyboard navigation and screen readers continue from the title.
+    $('#title').focus({ preventScroll: true });
   });
   if (packed) {
-    const state = await unpack(packed).catch(() => { throw new Error('This link is damaged: copy all of it.'); });
-    const { toml, sides, t, fleet = { toml, edits: [] }, accident } = state;
-    history.replaceState({ token, toml, sides, t, fleet, accident: accident ? { ...accident, isLinked: true } : null }, '');
+    const state = await decodeState(packed).catch(() => {
+      throw new Error('This link is damaged: copy all of it.');
+    });
+    const { toml, sides, t, fleet = { toml, edits: [] }, accident: test } = state;
+    history.replaceState(
+      { token, toml, sides, t, fleet, test: test ? { ...test, isLinked: true } : null },
+      '',
+    );
   }
-  if (!choices.own || history.state.toml || place) return arrive();
-  openFleet(choices.own, true);
+  if (!choices.opened || history.state.toml || route) return showRoute();
+  openFleet(choices.opened, true);
 }
-start().catch(error => tell(error.message));
+start().catch(error => notify(error.message));

@@ -1,14 +1,24 @@
-// Plays a film of lbsim: policies side by side on the same requests, or the fleets on their way from the front to the back.
-// With `picture.js` and `film.css` it stands by itself: the page of `lbsim ui` and reports use it.
+// Plays an animation of a simulation. It shows policies side by side on the same requests, or the
+// tiers of a multi-tier system from front to back.
+//
+// The player needs only `picture.js` and `animation.css`. The interactive page, HTML reports and
+// the documentation all use it. The crate `bench-harness` defines and writes the stream format.
 'use strict';
 
-/** `{"er`: an error in place of a frame. */
-const ERROR = 0x7265227b;
+/** The bytes `{"er` as a little-endian number. They start an error that replaces a frame. */
+const ERROR_PREFIX = 0x7265227b;
 const SPEEDS = [0.1, 0.5, 1, 2, 10];
-const PLAY = 'M4 2l10 6-10 6z', PAUSE = 'M3 2h4v12H3zM9 2h4v12H9z';
-const COLOURS = ['page', 'ink', 'soft', 'line', 'faint',
-  ...[...'abcde'].flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`])];
-const BODY = `
+const PLAY_ICON = 'M4 2l10 6-10 6z',
+  PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
+const COLORS = [
+  'page',
+  'ink',
+  'soft',
+  'line',
+  'faint',
+  ...[...'abcde'].flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`]),
+];
+const PLAYER_HTML = `
   <p class="sentence">Simulating …</p>
   <div class="sides"></div>
   <div class="transport">
@@ -24,7 +34,7 @@ const BODY = `
     <div class="plot"><input type="range" min="0" aria-label="Moment of the run"><div class="events"></div></div>
   </div>
   <p class="hidden" aria-live="polite"></p>`;
-const SIDE = `
+const SIDE_HTML = `
   <header>
     <h2></h2><span class="key"><span><i></i>in service</span><span><i></i>waiting</span></span><p></p>
   </header>
@@ -37,407 +47,558 @@ const SIDE = `
     <div><dt>Busy slots</dt><dd></dd></div>
   </dl>`;
 
-/** Plays the film that `source` holds, a stream or bytes, in `element`; returns the player.
+/**
+ * Plays the animation in `source`, a stream or bytes, inside `element`. Returns the player.
  *
- *  A page with controls gives functions as `options`: `onPolicy(side)`, `onServers(first, last)` and `onFault(event)`
- *  are called when one is clicked, `onFrame(film, frame)` when another moment is shown. `keys` is the element whose
- *  keys control the player, instead of `element`. */
-function playFilm(element, source, options = {}) {
+ * All `options` are optional:
+ * - `onPolicy(side)`, `onServers(first, last)` and `onFault(event)` are called when the user clicks
+ *   a policy, servers or a fault.
+ * - `onFrame(animation, frame)` is called when another moment is shown.
+ * - `keys` is the element whose key presses control the player. It defaults to `element`.
+ */
+function playAnimation(element, source, options = {}) {
   const player = new Player(element, options);
-  const fail = error => { player.parts.sentence.textContent = `No film: ${error.message}`; };
-  player.show(source).then(film => film.complete).catch(fail);
+  const fail = error => {
+    player.parts.sentence.textContent = `No film: ${error.message}`;
+  };
+  player
+    .show(source)
+    .then(animation => animation.complete)
+    .catch(fail);
   return player;
 }
 
-/** A film in base64 of gzip, as a stream. */
-function unpacked(text) {
+/** Returns a stream of the bytes in a Base64-encoded gzip file. */
+function decompressBase64(text) {
   const bytes = Uint8Array.from(atob(text), letter => letter.charCodeAt(0));
   return new Blob([bytes]).stream().pipeThrough(new DecompressionStream('gzip'));
 }
 
-// ---- Film -------------------------------------------------------------------------------------------------------
+// ---- Data ---------------------------------------------------------------------------------------
 
-/** Reads the next line, or the next `count` bytes, of a stream or of bytes; less at the end. */
-class Reader {
+/**
+ * Reads lines and fixed numbers of bytes from a stream or from bytes. Reads are short at the end.
+ */
+class StreamReader {
   constructor(source) {
-    this.stream = (source instanceof ReadableStream ? source : new Blob([source]).stream()).getReader();
-    this.rest = new Uint8Array(0);
+    this.stream = (
+      source instanceof ReadableStream ? source : new Blob([source]).stream()
+    ).getReader();
+    this.pending = new Uint8Array(0);
   }
 
-  async more() {
+  async readMore() {
     const { done, value } = await this.stream.read();
     if (done) return false;
-    const joined = new Uint8Array(this.rest.length + value.length);
-    joined.set(this.rest);
-    joined.set(value, this.rest.length);
-    this.rest = joined;
+    const joined = new Uint8Array(this.pending.length + value.length);
+    joined.set(this.pending);
+    joined.set(value, this.pending.length);
+    this.pending = joined;
     return true;
   }
 
   take(count) {
-    const taken = this.rest.slice(0, count);
-    this.rest = this.rest.subarray(count);
+    const taken = this.pending.slice(0, count);
+    this.pending = this.pending.subarray(count);
     return taken;
   }
 
   async bytes(count) {
-    while (this.rest.length < count && await this.more());
+    while (this.pending.length < count && (await this.readMore()));
     return this.take(count);
   }
 
   async line() {
-    while (!this.rest.includes(10) && await this.more());
-    return new TextDecoder().decode(this.take(this.rest.indexOf(10) + 1 || this.rest.length));
+    while (!this.pending.includes(10) && (await this.readMore()));
+    return new TextDecoder().decode(this.take(this.pending.indexOf(10) + 1 || this.pending.length));
   }
 
-  /** The next frame of one side of a film; `null` if none follows. */
+  /**
+   * Reads one side's frame: a 24-byte header and 5 bytes per server. Returns `null` if the stream
+   * ends or has an error instead.
+   */
   async frame(servers) {
-    const size = 24 + 5 * servers, bytes = await this.bytes(size);
-    if (bytes.length === size && new DataView(bytes.buffer).getUint32(0, true) !== ERROR) return bytes;
-    this.rest = new Uint8Array([...bytes, ...this.rest]);
+    const size = 24 + 5 * servers,
+      bytes = await this.bytes(size);
+    if (bytes.length === size && new DataView(bytes.buffer).getUint32(0, true) !== ERROR_PREFIX)
+      return bytes;
+    this.pending = new Uint8Array([...bytes, ...this.pending]);
     return null;
   }
 }
 
-/** What the header says, and for each side its frames; `reach` of them have arrived. */
-class Film {
+/**
+ * The fields of an animation's header, and the frames of each side. The first `framesLoaded` frames
+ * have arrived.
+ *
+ * A side also has these arrays, with one value per frame:
+ * - `p50`, `p99`: the latency over the last second, in milliseconds
+ * - `failures`, `failed`: the requests that failed in the frame, and up to the frame
+ * - `in_flight`, `held`: the open requests, and those of them that wait at load balancers
+ * - `shares`, `busy`: the utilization in the frame, and over the last second
+ * - `longest`: the longest queue of a server
+ */
+class AnimationData {
   constructor(header) {
     Object.assign(this, header);
     const columns = (...names) => names.map(name => [name, new Float64Array(this.frames)]);
-    // A side has a fleet of its own, or all policies have the same.
+    // Each tier has its own fleet. Policies share the fleet of the header.
     this.sides = header.sides.map(side => {
-      const { servers, groups, zones, requests_per_s } = side.fleet ?? header, slots = new Uint16Array(servers);
-      for (const { first, count, slots: each } of groups) slots.fill(each, first, first + count);
+      const { servers, groups, zones, requests_per_s } = side.fleet ?? header,
+        slots = new Uint16Array(servers);
+      for (const { first, count, slots: groupSlots } of groups)
+        slots.fill(groupSlots, first, first + count);
       return {
-        ...side, name: side.fleet?.name ?? side.policy, servers, zones, requests_per_s, slots, frames: [],
-        slots_most: slots.reduce((most, each) => Math.max(most, each), 1),
-        ...Object.fromEntries(columns('p50', 'p99', 'failures', 'failed', 'in_flight', 'held', 'shares', 'busy', 'longest')),
+        ...side,
+        name: side.fleet?.name ?? side.policy,
+        servers,
+        zones,
+        requests_per_s,
+        slots,
+        frames: [],
+        maxSlots: slots.reduce((max, count) => Math.max(max, count), 1),
+        ...Object.fromEntries(
+          columns(
+            'p50',
+            'p99',
+            'failures',
+            'failed',
+            'in_flight',
+            'held',
+            'shares',
+            'busy',
+            'longest',
+          ),
+        ),
       };
     });
-    this.isChain = Boolean(header.sides[0].fleet);
-    if (this.isChain) {
+    this.isMultiTier = Boolean(header.sides[0].fleet);
+    if (this.isMultiTier) {
       this.events = header.sides.flatMap(({ fleet: { name, events } }, index) =>
-        events.map(event => ({ ...event, fleet: name, fault: index ? null : event.fault })));
+        events.map(event => ({ ...event, fleet: name, fault: index ? null : event.fault })),
+      );
     }
-    this.events.sort((one, other) => one.from_s - other.from_s);
-    /** The sides whose settings the controls change; those of fleets behind are changed in the text. */
-    this.free = this.isChain ? this.sides.slice(0, 1) : this.sides;
-    this.reach = 0;
-    /** Most requests that wait at one server, on any side. */
-    this.waiting_most = 0;
-    this.p99_least = Infinity;
-    this.p99_most = 0;
+    this.events.sort((a, b) => a.from_s - b.from_s);
+    /** The sides that the controls can change. Dependencies are changed in the scenario's text. */
+    this.editableSides = this.isMultiTier ? this.sides.slice(0, 1) : this.sides;
+    this.framesLoaded = 0;
+    /** The longest queue of any server, on any side. */
+    this.maxWaiting = 0;
+    this.minP99 = Infinity;
+    this.maxP99 = 0;
   }
 
-  /** Reads the frames, and the `results` of all sides. */
+  /** Reads all frames, and then the `results` of all sides. */
   async read(reader, onFrame) {
-    for (let part = 0; part < this.frames * this.sides.length; part++) {
-      const index = part % this.sides.length, side = this.sides[index], bytes = await reader.frame(side.servers);
+    for (let sequence = 0; sequence < this.frames * this.sides.length; sequence++) {
+      const index = sequence % this.sides.length,
+        side = this.sides[index],
+        bytes = await reader.frame(side.servers);
       if (!bytes) break;
       this.add(side, new DataView(bytes.buffer));
-      if (index === this.sides.length - 1) onFrame(++this.reach);
+      if (index === this.sides.length - 1) onFrame(++this.framesLoaded);
     }
-    const end = JSON.parse(await reader.line() || '{"error": "its end is missing"}');
+    const end = JSON.parse((await reader.line()) || '{"error": "its end is missing"}');
     if (end.error) throw new Error(end.error);
-    this.results = this.sides.map(({ name }, index) => end.sides[index] ?? end.sides[0].fleets[name]);
+    this.results = this.sides.map(
+      ({ name }, index) => end.sides[index] ?? end.sides[0].fleets[name],
+    );
   }
 
   add(side, view) {
-    const i = this.reach, n = side.servers, before = i ? i - 1 : 0;
+    const i = this.framesLoaded,
+      n = side.servers,
+      previous = i ? i - 1 : 0;
     [side.p50[i], side.p99[i]] = [view.getFloat32(0, true), view.getFloat32(4, true)];
     const [failed, ended, arrived, held] = [8, 12, 16, 20].map(at => view.getUint32(at, true));
     [side.failures[i], side.held[i]] = [failed, held];
-    side.failed[i] = side.failed[before] + failed;
-    side.in_flight[i] = side.in_flight[before] + arrived - ended;
-    if (side.p99[i] < this.p99_least) this.p99_least = side.p99[i];
-    if (side.p99[i] > this.p99_most) this.p99_most = side.p99[i];
-    const open = new Uint16Array(n), sent = new Uint16Array(n), state = new Uint8Array(n);
-    let slots = 0, busy = 0;
+    side.failed[i] = side.failed[previous] + failed;
+    side.in_flight[i] = side.in_flight[previous] + arrived - ended;
+    if (side.p99[i] < this.minP99) this.minP99 = side.p99[i];
+    if (side.p99[i] > this.maxP99) this.maxP99 = side.p99[i];
+    const open = new Uint16Array(n),
+      sent = new Uint16Array(n),
+      state = new Uint8Array(n);
+    let slots = 0,
+      busy = 0;
     for (let k = 0, at = 24; k < n; k++, at += 5) {
-      [open[k], sent[k], state[k]] = [view.getUint16(at, true), view.getUint16(at + 2, true), view.getUint8(at + 4)];
+      [open[k], sent[k], state[k]] = [
+        view.getUint16(at, true),
+        view.getUint16(at + 2, true),
+        view.getUint8(at + 4),
+      ];
       if (state[k] !== ABSENT) slots += side.slots[k];
       busy += Math.min(open[k], side.slots[k]);
       side.longest[i] = Math.max(side.longest[i], open[k] - side.slots[k]);
     }
-    this.waiting_most = Math.max(this.waiting_most, side.longest[i]);
+    this.maxWaiting = Math.max(this.maxWaiting, side.longest[i]);
     side.shares[i] = busy / (slots || 1);
-    const second = side.shares.subarray(Math.max(0, i + 1 - Math.round(1 / this.step_s)), i + 1);
-    side.busy[i] = total(second) / second.length;
+    const lastSecond = side.shares.subarray(
+      Math.max(0, i + 1 - Math.round(1 / this.step_s)),
+      i + 1,
+    );
+    side.busy[i] = sumOf(lastSecond) / lastSecond.length;
     side.frames.push({ open, sent, state });
   }
 
-  /** The newest frame that has ended at `time_s`, of those that are there. */
+  /** Returns the index of the latest loaded frame that has ended by `time_s`. */
   frame(time_s) {
-    return between(0, Math.floor(time_s / this.step_s + 1e-6) - 1, this.reach - 1);
+    return clamp(0, Math.floor(time_s / this.step_s + 1e-6) - 1, this.framesLoaded - 1);
   }
 
-  /** How far it is simulated. */
-  get end_s() { return this.reach * this.step_s; }
+  /** The simulated time up to which frames have arrived. */
+  get end_s() {
+    return this.framesLoaded * this.step_s;
+  }
 
-  /** When the longest queues of the sides differ most, or that of one is longest; the end, which sums up, if nobody waits. */
-  get widest_s() {
+  /**
+   * The most telling moment: when the longest queues of the sides differ most or, with one side,
+   * when the queue is longest. If no request ever waits, it is the end of the run.
+   */
+  get highlight_s() {
     const [first, ...others] = this.sides.map(side => side.longest);
     const gaps = first.map((count, i) => {
-      const counts = [count, ...others.length ? others.map(other => other[i]) : [0]];
+      const counts = [count, ...(others.length ? others.map(other => other[i]) : [0])];
       return Math.max(...counts) - Math.min(...counts);
     });
-    const most = Math.max(...gaps);
-    return most ? (gaps.indexOf(most) + 1) * this.step_s : this.duration_s;
+    const widest = Math.max(...gaps);
+    return widest ? (gaps.indexOf(widest) + 1) * this.step_s : this.duration_s;
   }
 }
 
-// ---- Player -----------------------------------------------------------------------------------------------------
+// ---- Player -------------------------------------------------------------------------------------
 
-/** A long name that may go on in the next line behind an underscore. */
-function breakable(name) {
+/** Returns DOM nodes for a name that may wrap after each underscore. */
+function withBreakPoints(name) {
   return name.split(/(?<=_)/).flatMap(part => [part, document.createElement('wbr')]);
 }
 
-/** Changes a text, if it is another one: the browser would lay out the page anew. */
-function put(element, text) {
+/** Sets the text of an element only if it differs, which avoids a needless layout. */
+function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** Shows `film` at the moment `t` [s]. */
+/** Shows `animation` at the simulated time `t`, in seconds. */
 class Player {
   constructor(element, options) {
-    // `chosen`: the first and the last of the servers that are marked; none.
-    Object.assign(this, { element, options, t: 0, film: null, places: [], tallest: 0, chosen: [0, -1] });
-    this.moves = !matchMedia('(prefers-reduced-motion: reduce)').matches;
-    element.classList.add('film', 'lbsim');
-    element.innerHTML = BODY;
-    const names = ['sentence', 'sides', 'play', 'clock', 'choice', 'line', 'plot', 'events', 'hidden'];
+    // `selection` is the first and the last selected server. [0, -1] selects none.
+    Object.assign(this, {
+      element,
+      options,
+      t: 0,
+      animation: null,
+      hitTests: [],
+      queueScale: 0,
+      selection: [0, -1],
+    });
+    this.allowsMotion = !matchMedia('(prefers-reduced-motion: reduce)').matches;
+    element.classList.add('animation', 'lbsim');
+    element.innerHTML = PLAYER_HTML;
+    const names = [
+      'sentence',
+      'sides',
+      'play',
+      'clock',
+      'choice',
+      'line',
+      'plot',
+      'events',
+      'hidden',
+    ];
     this.parts = Object.fromEntries(names.map(name => [name, element.querySelector(`.${name}`)]));
     this.range = element.querySelector('input');
     this.range.oninput = () => this.seek(Number(this.range.value));
-    this.parts.play.onclick = () => this.play(!this.plays);
-    element.querySelectorAll('.step').forEach((button, index) => { button.onclick = () => this.step(index ? 1 : -1); });
-    this.parts.choice.append(...SPEEDS.map(speed => {
-      const button = document.createElement('button');
-      button.textContent = `${speed}×`;
-      button.onclick = () => this.run(speed);
-      return button;
-    }));
-    this.run(1);
-    this.play(this.moves);
-    (options.keys ?? element).addEventListener('keydown', event => this.press(event));
-    new ResizeObserver(() => this.paint()).observe(element);
-    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => this.paint());
-  }
-
-  /** Reads a film; resolves when its header is there. The film is shown once it holds the moment shown, or a second if
-   *  that takes long: `shown` resolves then, and `complete` when all of it is there. */
-  async show(source) {
-    const reader = new Reader(source), film = new Film(JSON.parse(await reader.line()));
-    const late = performance.now() + 700, second = Math.min(film.frames, Math.ceil(1 / film.step_s));
-    film.shown = new Promise((resolve, reject) => {
-      const begin = () => resolve(film === this.film || this.begin(film));
-      film.complete = film.read(reader, reach => {
-        if (film === this.film) this.wake();
-        else if (reach >= second && (film.end_s >= this.t || performance.now() > late)) begin();
-      });
-      film.complete.then(begin, reject);
+    this.parts.play.onclick = () => this.play(!this.isPlaying);
+    element.querySelectorAll('.step').forEach((button, index) => {
+      button.onclick = () => this.step(index ? 1 : -1);
     });
-    // Whoever asked for the film handles errors; the player shows what there is.
-    film.shown.catch(() => {});
-    film.complete.then(() => this.end(film), () => this.wake());
-    return film;
+    this.parts.choice.append(
+      ...SPEEDS.map(speed => {
+        const button = document.createElement('button');
+        button.textContent = `${speed}×`;
+        button.onclick = () => this.setSpeed(speed);
+        return button;
+      }),
+    );
+    this.setSpeed(1);
+    this.play(this.allowsMotion);
+    (options.keys ?? element).addEventListener('keydown', event => this.handleKey(event));
+    new ResizeObserver(() => this.refreshTheme()).observe(element);
+    matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () =>
+      this.refreshTheme(),
+    );
   }
 
-  begin(film) {
-    this.film = film;
+  /**
+   * Starts reading an animation, and resolves to it once its header has arrived.
+   *
+   * The animation replaces the previous one when its frames reach the current time. If that is
+   * slow, one second of frames is enough. Its promise `shown` resolves then, and `complete`
+   * resolves after the last frame.
+   */
+  async show(source) {
+    const reader = new StreamReader(source),
+      animation = new AnimationData(JSON.parse(await reader.line()));
+    const deadline = performance.now() + 700,
+      framesPerSecond = Math.min(animation.frames, Math.ceil(1 / animation.step_s));
+    animation.shown = new Promise((resolve, reject) => {
+      const begin = () => resolve(animation === this.animation || this.activate(animation));
+      animation.complete = animation.read(reader, framesLoaded => {
+        if (animation === this.animation) this.requestDraw();
+        else if (
+          framesLoaded >= framesPerSecond &&
+          (animation.end_s >= this.t || performance.now() > deadline)
+        )
+          begin();
+      });
+      animation.complete.then(begin, reject);
+    });
+    // The caller handles errors. The player shows the frames that have arrived.
+    animation.shown.catch(() => {});
+    animation.complete.then(
+      () => this.finish(animation),
+      () => this.requestDraw(),
+    );
+    return animation;
+  }
+
+  activate(animation) {
+    this.animation = animation;
     this.showSides();
     this.showEvents();
-    this.paint();
+    this.refreshTheme();
   }
 
-  end(film) {
-    if (!this.moves && !this.t) this.seek(film.widest_s);
-    // The scale stays while films are compared, unless it is far too large.
-    if (this.tallest > 4 * film.waiting_most) this.tallest = 0;
-    this.wake();
+  finish(animation) {
+    if (!this.allowsMotion && !this.t) this.seek(animation.highlight_s);
+    // Keep the scale so that successive animations are comparable, unless it is far too large.
+    if (this.queueScale > 4 * animation.maxWaiting) this.queueScale = 0;
+    this.requestDraw();
   }
 
   showSides() {
-    const { sides } = this.parts, { onPolicy } = this.options;
-    while (sides.children.length > this.film.sides.length) sides.lastChild.remove();
-    while (sides.children.length < this.film.sides.length) {
-      const index = sides.children.length, side = sides.appendChild(document.createElement('section'));
+    const { sides } = this.parts,
+      { onPolicy } = this.options;
+    while (sides.children.length > this.animation.sides.length) sides.lastChild.remove();
+    while (sides.children.length < this.animation.sides.length) {
+      const index = sides.children.length,
+        side = sides.appendChild(document.createElement('section'));
       side.className = `side ${hueOf(index)}`;
-      side.innerHTML = SIDE;
+      side.innerHTML = SIDE_HTML;
       side.querySelector('h2').onclick = () => this.options.onPolicy?.(index);
-      this.choose(side.querySelector('canvas'), index);
+      this.enableSelection(side.querySelector('canvas'), index);
     }
-    this.film.sides.forEach(({ name, policy, about }, index) => {
-      const heading = sides.children[index].querySelector('h2'), isFree = onPolicy && this.film.free[index];
-      if (!heading.querySelector('button') === Boolean(isFree)) {
-        heading.replaceChildren(...isFree ? [document.createElement('button')] : []);
+    this.animation.sides.forEach(({ name, policy, about }, index) => {
+      const heading = sides.children[index].querySelector('h2'),
+        isEditable = onPolicy && this.animation.editableSides[index];
+      if (!heading.querySelector('button') === Boolean(isEditable)) {
+        heading.replaceChildren(...(isEditable ? [document.createElement('button')] : []));
       }
       const title = heading.querySelector('button') ?? heading;
-      title.replaceChildren(...breakable(name));
-      sides.children[index].querySelector('p').textContent = name === policy ? about : `${policy}: ${about}`;
+      title.replaceChildren(...withBreakPoints(name));
+      sides.children[index].querySelector('p').textContent =
+        name === policy ? about : `${policy}: ${about}`;
     });
   }
 
-  /** Faults as bands, in up to three lanes. */
+  /** Shows the faults as bands above the timeline, in up to three lanes. */
   showEvents() {
-    const { events, duration_s } = this.film, { onFault } = this.options, lanes = [];
-    this.parts.events.replaceChildren(...events.slice(0, 50).map(event => {
-      const label = document.createElement(onFault && event.fault !== null ? 'button' : 'span');
-      const free = lanes.findIndex(end_s => end_s <= event.from_s), lane = free < 0 ? Math.min(2, lanes.length) : free;
-      const end_s = lanes[lane] = event.to_s ?? duration_s;
-      label.textContent = `${capital(effect(event))}${event.kind === 'restart' ? ' in turn' : ''}: ${targets(event)}`;
-      label.title = event.text;
-      label.style.left = `${100 * event.from_s / duration_s}%`;
-      label.style.width = `${100 * (Math.min(end_s, duration_s) - event.from_s) / duration_s}%`;
-      label.style.marginTop = `${1.35 * lane}rem`;
-      label.onclick = () => onFault?.(event);
-      return label;
-    }));
+    const { events, duration_s } = this.animation,
+      { onFault } = this.options,
+      lanes = [];
+    this.parts.events.replaceChildren(
+      ...events.slice(0, 50).map(event => {
+        const label = document.createElement(onFault && event.fault !== null ? 'button' : 'span');
+        const freeLane = lanes.findIndex(end_s => end_s <= event.from_s),
+          lane = freeLane < 0 ? Math.min(2, lanes.length) : freeLane;
+        const end_s = (lanes[lane] = event.to_s ?? duration_s);
+        label.textContent = `${capitalize(describeEffect(event))}${event.kind === 'restart' ? ' in turn' : ''}: ${describeTargets(event)}`;
+        label.title = event.text;
+        label.style.left = `${(100 * event.from_s) / duration_s}%`;
+        label.style.width = `${(100 * (Math.min(end_s, duration_s) - event.from_s)) / duration_s}%`;
+        label.style.marginTop = `${1.35 * lane}rem`;
+        label.onclick = () => onFault?.(event);
+        return label;
+      }),
+    );
     this.lanes = lanes.length;
   }
 
-  /** A click chooses a server, dragging several. */
-  choose(canvas, index) {
+  /** Lets the user select a server by clicking, or several by dragging. */
+  enableSelection(canvas, index) {
     let from = null;
     const pick = ({ offsetX, offsetY }) => {
-      const to = this.places[index](offsetX, offsetY);
+      const to = this.hitTests[index](offsetX, offsetY);
       from ??= to;
       this.options.onServers(Math.min(from[0], to[0]), Math.max(from[1], to[1]));
     };
     canvas.onpointerdown = event => {
-      if (!this.options.onServers || !this.film.free[index]) return;
+      if (!this.options.onServers || !this.animation.editableSides[index]) return;
       canvas.setPointerCapture(event.pointerId);
       pick(event);
     };
-    canvas.onpointermove = event => { if (from) pick(event); };
-    canvas.onpointerup = canvas.onpointercancel = () => { from = null; };
+    canvas.onpointermove = event => {
+      if (from) pick(event);
+    };
+    canvas.onpointerup = canvas.onpointercancel = () => {
+      from = null;
+    };
   }
 
-  // ---- Time
+  // ---- Playback ---------------------------------------------------------------------------------
 
-  play(plays) {
-    if (plays && this.film && this.t >= this.film.duration_s) this.t = 0;
-    Object.assign(this, { plays, before: null });
+  play(isPlaying) {
+    if (isPlaying && this.animation && this.t >= this.animation.duration_s) this.t = 0;
+    Object.assign(this, { isPlaying, previousTick: null });
     const { play, hidden, sentence } = this.parts;
-    play.querySelector('path').setAttribute('d', plays ? PAUSE : PLAY);
-    play.setAttribute('aria-label', plays ? 'Pause' : 'Play');
-    if (!plays && this.film) {
+    play.querySelector('path').setAttribute('d', isPlaying ? PAUSE_ICON : PLAY_ICON);
+    play.setAttribute('aria-label', isPlaying ? 'Pause' : 'Play');
+    if (!isPlaying && this.animation) {
       this.draw(performance.now());
       hidden.textContent = `At ${this.t.toFixed(1)} seconds. ${sentence.textContent}`;
     }
-    this.wake();
+    this.requestDraw();
   }
 
-  run(speed) {
+  setSpeed(speed) {
     this.speed = speed;
     const buttons = [...this.parts.choice.children];
-    buttons.forEach((button, index) => button.setAttribute('aria-pressed', SPEEDS[index] === speed));
+    buttons.forEach((button, index) =>
+      button.setAttribute('aria-pressed', SPEEDS[index] === speed),
+    );
   }
 
   seek(t) {
-    this.t = between(0, t, this.film?.duration_s ?? 0);
-    this.said = null;
-    this.wake();
+    this.t = clamp(0, t, this.animation?.duration_s ?? 0);
+    this.lastTextUpdate = null;
+    this.requestDraw();
   }
 
   step(frames) {
     this.play(false);
-    this.seek((this.film.frame(this.t) + 1 + frames) * this.film.step_s);
+    this.seek((this.animation.frame(this.t) + 1 + frames) * this.animation.step_s);
   }
 
-  press(event) {
-    const types = event.target.closest('input:not(.plot input), select, [contenteditable], dialog');
-    if (!this.film || types || event.ctrlKey || event.metaKey || event.altKey) return;
-    const act = {
-      ' ': () => this.play(!this.plays), ',': () => this.step(-1), '.': () => this.step(1),
-      ArrowLeft: () => this.seek(this.t - 1), ArrowRight: () => this.seek(this.t + 1),
+  handleKey(event) {
+    const isTyping = event.target.closest(
+      'input:not(.plot input), select, [contenteditable], dialog',
+    );
+    if (!this.animation || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+    const action = {
+      ' ': () => this.play(!this.isPlaying),
+      ',': () => this.step(-1),
+      '.': () => this.step(1),
+      ArrowLeft: () => this.seek(this.t - 1),
+      ArrowRight: () => this.seek(this.t + 1),
     }[event.key];
-    if (!act || event.key === ' ' && event.target.closest('button')) return;
+    if (!action || (event.key === ' ' && event.target.closest('button'))) return;
     event.preventDefault();
-    act();
+    action();
   }
 
-  // ---- Screen
+  // ---- Rendering --------------------------------------------------------------------------------
 
-  /** Draws with the next picture of the screen, and goes on while it plays. */
-  wake() {
-    this.waits ??= requestAnimationFrame(now => {
-      this.waits = null;
-      if (!this.film) return;
-      if (this.plays) {
-        const passed_s = Math.min(.1, (now - (this.before ?? now)) / 1000) * this.speed;
-        this.before = now;
-        if (this.t < this.film.end_s) this.t = Math.min(this.film.end_s, this.t + passed_s);
-        if (this.t >= this.film.duration_s) this.play(false);
-        this.wake();
+  /** Draws at the next screen refresh, and keeps doing so while the animation plays. */
+  requestDraw() {
+    this.frameRequest ??= requestAnimationFrame(now => {
+      this.frameRequest = null;
+      if (!this.animation) return;
+      if (this.isPlaying) {
+        const elapsed_s = Math.min(0.1, (now - (this.previousTick ?? now)) / 1000) * this.speed;
+        this.previousTick = now;
+        if (this.t < this.animation.end_s)
+          this.t = Math.min(this.animation.end_s, this.t + elapsed_s);
+        if (this.t >= this.animation.duration_s) this.play(false);
+        this.requestDraw();
       }
       this.draw(now);
     });
   }
 
-  /** Draws anew in the colours and sizes that hold now. */
-  paint() {
-    const probe = this.element.appendChild(document.createElement('i')), style = getComputedStyle(probe);
-    this.ink = { font: style.fontFamily, rem: parseFloat(getComputedStyle(document.documentElement).fontSize) };
-    for (const name of COLOURS) {
+  /** Reads the current colors and font from the style sheet, and redraws. */
+  refreshTheme() {
+    const probe = this.element.appendChild(document.createElement('i')),
+      style = getComputedStyle(probe);
+    this.theme = {
+      font: style.fontFamily,
+      rem: parseFloat(getComputedStyle(document.documentElement).fontSize),
+    };
+    for (const name of COLORS) {
       probe.style.color = `var(--${name})`;
-      this.ink[name] = style.color;
+      this.theme[name] = style.color;
     }
     probe.remove();
-    this.said = null;
-    this.wake();
+    this.lastTextUpdate = null;
+    this.requestDraw();
   }
 
   draw(now) {
-    const { film, ink, parts, range } = this, t = Math.min(this.t, film.end_s), i = film.frame(t);
-    const speaks = !this.plays || !this.said || now - this.said > 200; // Slow enough to be read.
-    if (speaks) {
-      this.said = now;
-      this.say(sentence(film, i));
-      this.options.onFrame?.(film, i);
+    const { animation, theme, parts, range } = this,
+      t = Math.min(this.t, animation.end_s),
+      i = animation.frame(t);
+    // While playing, text changes only five times per second, so that it can be read.
+    const updatesText = !this.isPlaying || !this.lastTextUpdate || now - this.lastTextUpdate > 200;
+    if (updatesText) {
+      this.lastTextUpdate = now;
+      this.showSentence(describeMoment(animation, i));
+      this.options.onFrame?.(animation, i);
     }
-    this.tallest = Math.max(this.tallest, film.waiting_most);
-    // Large fleets change with each frame of the film, small ones with each picture of the screen.
-    if (speaks || film.sides.some(side => side.servers < MANY) || i !== this.drawn) {
-      this.places = film.sides.map((_, index) => this.drawSide(index, i, t, speaks));
-      this.drawn = i;
+    this.queueScale = Math.max(this.queueScale, animation.maxWaiting);
+    // Large fleets change only with each frame. Small ones have moving drops at every refresh.
+    if (
+      updatesText ||
+      animation.sides.some(side => side.servers < MIN_OVERVIEW_SERVERS) ||
+      i !== this.drawnFrame
+    ) {
+      this.hitTests = animation.sides.map((_, index) => this.drawSide(index, i, t, updatesText));
+      this.drawnFrame = i;
     }
-    const rest = film.reach < film.frames ? `, ${Math.floor(film.end_s)} s simulated` : '';
-    put(parts.clock, `${t.toFixed(2)} s of ${+film.duration_s.toFixed(2)} s${rest}`);
-    Object.assign(range, { max: film.duration_s, step: film.step_s, value: t });
+    const progress =
+      animation.framesLoaded < animation.frames
+        ? `, ${Math.floor(animation.end_s)} s simulated`
+        : '';
+    setText(parts.clock, `${t.toFixed(2)} s of ${+animation.duration_s.toFixed(2)} s${progress}`);
+    Object.assign(range, { max: animation.duration_s, step: animation.step_s, value: t });
     range.setAttribute('aria-valuetext', `${t.toFixed(1)} seconds`);
     const { offsetLeft: left, clientWidth: width } = parts.plot;
-    const pen = new Pen(parts.line.querySelector('canvas'), ink);
-    drawRun(pen, film, t, left, left + width, ink.rem * (.6 + 1.35 * this.lanes));
+    const pen = new Pen(parts.line.querySelector('canvas'), theme);
+    drawTimeline(pen, animation, t, left, left + width, theme.rem * (0.6 + 1.35 * this.lanes));
   }
 
-  /** Returns which servers are at a place of the picture. */
-  drawSide(index, i, t, speaks) {
-    const { film, ink } = this, side = film.sides[index];
-    const element = this.parts.sides.children[index], canvas = element.querySelector('canvas');
-    if (speaks) {
-      const [p99, p50] = [side.p99[i], side.p50[i]].map(ms => latency(side, ms));
-      const counts = [side.failed[i], side.in_flight[i]].map(number);
-      const figures = [p99, ...counts, p50, `${Math.round(side.busy[i] * 100)} %`];
-      element.querySelectorAll('dd').forEach((figure, k) => put(figure, figures[k]));
-      canvas.setAttribute('aria-label', describe(film, side, i));
+  /** Draws one side. Returns a function from a position on its canvas to the servers there. */
+  drawSide(index, i, t, updatesText) {
+    const { animation, theme } = this,
+      side = animation.sides[index];
+    const element = this.parts.sides.children[index],
+      canvas = element.querySelector('canvas');
+    if (updatesText) {
+      const [p99, p50] = [side.p99[i], side.p50[i]].map(ms => formatLatency(side, ms));
+      const counts = [side.failed[i], side.in_flight[i]].map(formatCount);
+      const values = [p99, ...counts, p50, `${Math.round(side.busy[i] * 100)} %`];
+      element.querySelectorAll('dd').forEach((cell, k) => setText(cell, values[k]));
+      canvas.setAttribute('aria-label', describeCanvas(animation, side, i));
     }
-    const pen = new Pen(canvas, ink), picture = side.servers < MANY ? drawColumns : drawFleet;
-    const chosen = film.free[index] ? this.chosen : [0, -1];
-    const places = picture(pen, film, index, i, { ...this, t, chosen });
-    const held = `${number(side.held[i])} wait at load balancers`;
-    if (side.held[i]) pen.write(held, pen.width, ink.rem, { align: 'right', colour: 'ink' });
-    return places;
+    const pen = new Pen(canvas, theme),
+      drawFleet = side.servers < MIN_OVERVIEW_SERVERS ? drawColumns : drawOverview;
+    const selection = animation.editableSides[index] ? this.selection : [0, -1];
+    const hitTest = drawFleet(pen, animation, index, i, { ...this, t, selection });
+    const held = `${formatCount(side.held[i])} wait at load balancers`;
+    if (side.held[i]) pen.write(held, pen.width, theme.rem, { align: 'right', color: 'ink' });
+    return hitTest;
   }
 
-  /** Shows a sentence; {0}, {1} and so on become the names of the sides. */
-  say(text) {
-    this.parts.sentence.replaceChildren(...text.split(/\{(\d)\}/).map((part, index) => {
-      if (index % 2 === 0) return part;
-      const name = document.createElement('b');
-      Object.assign(name, { className: hueOf(part), textContent: this.film.sides[part].name });
-      return name;
-    }));
+  /** Shows a sentence, with `{0}`, `{1}` and so on replaced by the names of the sides. */
+  showSentence(text) {
+    this.parts.sentence.replaceChildren(
+      ...text.split(/\{(\d)\}/).map((part, index) => {
+        if (index % 2 === 0) return part;
+        const name = document.createElement('b');
+        Object.assign(name, {
+          className: hueOf(part),
+          textContent: this.animation.sides[part].name,
+        });
+        return name;
+      }),
+    );
   }
 }

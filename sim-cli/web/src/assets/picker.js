@@ -1,0 +1,117 @@
+// The searchable dialog in which the user picks a policy or a sample.
+'use strict';
+
+/**
+ * Ranks how well an entry matches a search word. 0 is the best match, and `Infinity` is none. The
+ * name counts most, then the title, the description and the scenario's text.
+ */
+function matchRank({ name, title = '', about, toml = '' }, word) {
+  const parts = name.toLowerCase().split(/[\s_-]+/);
+  const ranks = [
+    name.toLowerCase() === word,
+    name.toLowerCase().startsWith(word),
+    parts.some(part => part.startsWith(word)),
+    title.toLowerCase().includes(word),
+    about.toLowerCase().includes(word),
+    toml.toLowerCase().includes(word),
+  ];
+  const index = ranks.indexOf(true);
+  return index < 0 ? Infinity : index;
+}
+
+/**
+ * Lets the user pick one of `entries`. Each has a `name`, an `about` and a `group`, and may have a
+ * `title`.
+ */
+function openPicker(noun, entries, onChoice) {
+  const dialog = $('#choose'),
+    search = dialog.querySelector('input'),
+    list = dialog.querySelector('.list');
+  dialog.setAttribute('aria-label', noun);
+  search.placeholder = `Search ${noun}`;
+  const buttons = new Map(
+    entries.map(entry => [
+      entry,
+      createElement(
+        'button',
+        {
+          onclick() {
+            dialog.close();
+            onChoice(entry);
+          },
+        },
+        createElement('b', {}, entry.name),
+        entry.title ? ` ${entry.title}` : '',
+        createElement('small', {}, ...withCodeSpans(entry.about)),
+      ),
+    ]),
+  );
+  search.value = '';
+  search.oninput = () => {
+    const words = search.value
+      .toLowerCase()
+      .split(/[\s_]+/)
+      .filter(Boolean);
+    const ranked = entries.map(entry => [
+      Math.max(0, ...words.map(word => matchRank(entry, word))),
+      entry,
+    ]);
+    const matches = ranked.filter(([rank]) => rank < Infinity);
+    if (words.length) matches.sort(([a], [b]) => a - b);
+    let previousGroup;
+    list.replaceChildren(
+      ...matches.flatMap(([, entry]) => {
+        const startsGroup = !words.length && entry.group !== previousGroup;
+        previousGroup = entry.group;
+        return startsGroup
+          ? [createElement('h3', {}, entry.group), buttons.get(entry)]
+          : [buttons.get(entry)];
+      }),
+    );
+    if (!matches.length)
+      list.append(
+        createElement(
+          'p',
+          {},
+          'Nothing has these words. Try one word, such as "retries" or "haproxy".',
+        ),
+      );
+    list.scrollTop = 0;
+  };
+  search.oninput();
+  dialog.onkeydown = event => {
+    const shown = [search, ...list.querySelectorAll('button')],
+      focused = shown.indexOf(document.activeElement);
+    const next = shown[focused + { ArrowDown: 1, ArrowUp: -1 }[event.key]],
+      isChosen = event.key === 'Enter' && focused === 0;
+    if (!next && !isChosen) return;
+    event.preventDefault();
+    if (isChosen) shown[1]?.click();
+    else next.focus();
+  };
+  dialog.showModal();
+}
+
+let policies = [],
+  samples = [];
+/**
+ * Returns the change that shows another policy on a side. All policies shown are added to the
+ * scenario, so that `lbsim run` compares them too.
+ */
+function changeForPolicy(side, name) {
+  const sides = animation.editableSides.map(({ policy }) => policy).with(side, name);
+  return { sides, edits: sides.map(policy => ({ policy })) };
+}
+function choosePolicy(side) {
+  const custom = policySections(current.toml).filter(name =>
+    policies.every(builtIn => builtIn.name !== name),
+  );
+  const entries = [
+    ...custom.map(name => ({ name, about: 'As the scenario has it.', group: 'Your own' })),
+    ...policies,
+  ];
+  openPicker('policies and systems', entries, ({ name }) =>
+    requestChange(`side ${side}`, () => changeForPolicy(side, name)),
+  );
+}
+const chooseSample = () => openPicker('samples', samples, ({ toml }) => openFleet({ toml }));
