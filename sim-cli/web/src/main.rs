@@ -1,7 +1,8 @@
 //! Handles one API request. The static website runs this binary as WebAssembly.
 //!
-//! Standard input has the path on its first line and the JSON body on its second. Further lines come
-//! from the other workers of a drill. Standard output gets the status code and the response body.
+//! Standard input has the path on its first line and the JSON body on its second. Further lines
+//! come from the other workers of a drill. Standard output gets the status code and the response
+//! body.
 
 use std::io;
 

@@ -46,7 +46,8 @@ const BANDWIDTH_EFFICIENCY: f64 = 0.56;
 /// The fraction of the peak throughput that prefill reaches. Fitted to the measured servers.
 const COMPUTE_EFFICIENCY: f64 = 0.47;
 
-/// The most GPUs in one machine. Across machines a step waits for the network, which is not modeled.
+/// The most GPUs in one machine. Across machines a step waits for the network, which is not
+/// modeled.
 const MAX_GPUS: f64 = 8.0;
 
 /// The estimated performance of one LLM server.

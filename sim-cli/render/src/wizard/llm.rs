@@ -193,7 +193,8 @@ fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<Str
     };
     request.check(server.max_model_len)?;
 
-    // Without shared prefixes, a billion documents of one token make every prompt start differently.
+    // Without shared prefixes, a billion documents of one token make every prompt start
+    // differently.
     let (documents, document_tokens) = shared.unwrap_or(("1000000000", "1"));
     // A cached prefix is needed again when its document recurs, or when its chat continues.
     let mut reuse_interval_s = shared.map_or(0.0, |_| number_or_zero(documents)) / rate;

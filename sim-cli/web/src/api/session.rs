@@ -1,7 +1,7 @@
 //! Reads the scenarios that the page sends, and limits which files they can access.
 //!
-//! A scenario can come from a link that anyone may have written. It can therefore use only the files
-//! that are named by the scenario that the user opened, or by a built-in sample.
+//! A scenario can come from a link that anyone may have written. It can therefore use only the
+//! files that are named by the scenario that the user opened, or by a built-in sample.
 
 use std::borrow::Cow;
 use std::cell::Cell;
