@@ -59,6 +59,7 @@ impl Parameters for ExpressionConfig {
     fn needs(&self) -> Needs {
         Needs {
             heartbeats: self.lowest.needs_heartbeats,
+            reported_load: self.lowest.needs_heartbeats,
             ..Needs::default()
         }
     }

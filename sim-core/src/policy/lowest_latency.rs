@@ -36,6 +36,13 @@ settings! {
 }
 
 impl Parameters for LowestLatencyConfig {
+    fn needs(&self) -> Needs {
+        Needs {
+            reported_load: true,
+            ..Needs::default()
+        }
+    }
+
     fn corrects_own_sends(&self) -> bool {
         self.own_sends
     }

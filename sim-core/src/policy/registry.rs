@@ -20,6 +20,9 @@ pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, Setting, System
 pub struct Needs {
     /// The policy cannot work without heartbeats. A scenario that turns them off is rejected.
     pub heartbeats: bool,
+    /// The policy selects by the load or latency in heartbeats, if servers send any. Several load
+    /// balancers can then herd, because they act on the same stale values.
+    pub reported_load: bool,
     /// When servers should send load signals without being asked.
     pub notes: Option<Notice>,
     /// Interval at which load balancers poll for the `push_signals` if heartbeats are off.

@@ -79,6 +79,13 @@ impl Parameters for TwoChoicesConfig {
         checker.check(is_valid, "choices", &SERVER_COUNTS, message);
     }
 
+    fn needs(&self) -> Needs {
+        Needs {
+            reported_load: self.signal != LoadSignal::Own,
+            ..Needs::default()
+        }
+    }
+
     fn corrects_own_sends(&self) -> bool {
         self.signal != LoadSignal::Reported
     }

@@ -155,10 +155,9 @@ impl Context {
         let scenario = &point.scenario;
         let policy = point.config();
         let has_heartbeats = scenario.balancer(point.index).has_reports;
-        let selects_by_heartbeats = matches!(
-            policy.plain(),
-            PolicyConfig::LowestLatency(_) | PolicyConfig::TwoChoices(_) | PolicyConfig::Custom(_)
-        );
+        // A custom policy can read the heartbeats without declaring it.
+        let selects_by_heartbeats =
+            policy.needs().reported_load || matches!(policy.plain(), PolicyConfig::Custom(_));
         // A slow server does not add cache misses under a policy that ignores prompts, so the slow
         // server is the better explanation there.
         let mut faults = scenario.faults.iter();

@@ -47,6 +47,8 @@ pub enum Diagnosis {
         /// Why the policy misses the cache.
         reason: CacheMissReason,
     },
+    /// Load balancers herd although they already use `two_choices`.
+    HerdingDespiteTwoChoices,
     /// Requests are still waiting for a server that hangs when the run ends.
     HungServer,
     /// All load balancers were down at the same time.
@@ -199,6 +201,9 @@ fn refine(point: &Point, cause: Cause, extent: Extent) -> Diagnosis {
             is_llm: scenario.workload.tokens.is_some(),
             reason: cache_miss_reason(point),
         },
+        Cause::Herding if matches!(policy.plain(), PolicyConfig::TwoChoices(_)) => {
+            Diagnosis::HerdingDespiteTwoChoices
+        }
         Cause::Unfinished if has_faults => Diagnosis::HungServer,
         Cause::BalancerCrashes if hits_all_balancers() => Diagnosis::AllBalancersDown,
         Cause::ServerErrors if hits_all_servers() => Diagnosis::AllServersReturnErrors,

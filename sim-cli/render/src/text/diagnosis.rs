@@ -120,6 +120,10 @@ pub fn describe(diagnosis: &Diagnosis) -> String {
             "servers are busy with new connections, and who gives up opens another one: clients \
              that take longer to come back help, or a longer timeout"
         }
+        Diagnosis::HerdingDespiteTwoChoices => {
+            "load balancers choose the same servers until the next reports: more frequent \
+             heartbeats spread them"
+        }
         Diagnosis::HungServer => {
             "requests still wait for a server that does not answer: a shorter timeout helps, or \
              health checks that have one"

@@ -262,3 +262,23 @@ fn losses_are_attributed_to_load_balancers_if_only_those_crash() {
         Cause::Timeouts
     );
 }
+
+#[test]
+fn policies_that_select_by_heartbeats_can_herd() {
+    for (changes, may_herd) in [
+        ("policy = 'lowest_latency'", true),
+        ("policy = 'two_choices'", true),
+        ("policy = { mine.lowest = 'load' }", true),
+        ("policy = { mine.lowest = '1' }", false),
+        ("policy = { two_choices.signal = 'own' }", false),
+        ("policy = 'random'", false),
+        ("policy = 'two_choices'\nnodes.count = 1", false),
+        ("policy = 'two_choices'\nheartbeat = 'off'", false),
+    ] {
+        assert_eq!(
+            Context::for_point(&point(changes, &[])).may_herd,
+            may_herd,
+            "{changes}"
+        );
+    }
+}

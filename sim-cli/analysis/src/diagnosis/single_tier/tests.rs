@@ -30,6 +30,12 @@ fn counts(outcome: Outcome, count: u64) -> Counts {
 #[test]
 fn causes_are_refined_by_the_configuration_and_the_faults() {
     let cases: &[(Cause, &[&str], Option<Diagnosis>)] = &[
+        (Cause::Herding, &["policy = 'lowest_latency'"], None),
+        (
+            Cause::Herding,
+            &["policy = 'two_choices'"],
+            Some(Diagnosis::HerdingDespiteTwoChoices),
+        ),
         (Cause::Unfinished, &[], None),
         (Cause::Unfinished, &[ONE_CRASH], Some(Diagnosis::HungServer)),
         (Cause::BalancerCrashes, &[ONE_BALANCER], None),
