@@ -79,8 +79,8 @@ pub struct PoolOversubscription {
 }
 
 impl PoolOversubscription {
-    /// Checks a dependency of `front`. Returns `None` if the pools fit, or if a pool or a backlog is
-    /// unbounded.
+    /// Checks a dependency of `front`. Returns `None` if the pools fit, or if a pool or a backlog
+    /// is unbounded.
     pub(crate) fn check(front: &Scenario, dependency: &FleetBehind) -> Option<Self> {
         let caller = dependency
             .caller

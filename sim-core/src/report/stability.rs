@@ -95,7 +95,8 @@ impl fmt::Display for Verdict {
 /// Compares the queues at the start and at the end of a run's measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Growth {
-    /// Number of sample intervals in a tenth of the window, or 0 if there are too few to show growth.
+    /// Number of sample intervals in a tenth of the window, or 0 if there are too few to show
+    /// growth.
     tenth: u64,
     /// Requests at servers and load balancers, summed over the first tenth and over the last tenth.
     present: [u64; 2],

@@ -1,8 +1,8 @@
 //! Finds the length of a run's warm-up with the MSER-5 rule.
 //!
-//! A run starts with idle servers, which biases its first observations. The *marginal standard error
-//! rule* (White 1997, "An effective truncation heuristic for bias reduction in simulation output",
-//! Simulation 69) leaves out the first `d` observations for which
+//! A run starts with idle servers, which biases its first observations. The *marginal standard
+//! error rule* (White 1997, "An effective truncation heuristic for bias reduction in simulation
+//! output", Simulation 69) leaves out the first `d` observations for which
 //!
 //! ```text
 //! z(d) = sum over i = d+1 ..= n of (x_i - mean of those)^2  /  (n - d)^2

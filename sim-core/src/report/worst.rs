@@ -50,8 +50,8 @@ pub struct Worst {
 pub struct Part {
     /// The requests that arrived and those that ended in the period.
     pub counts: Counts,
-    /// Mean of the intervals' p99, weighted by their successful requests, or 0 without latencies. The
-    /// exact p99 of the pooled requests is not recorded.
+    /// Mean of the intervals' p99, weighted by their successful requests, or 0 without latencies.
+    /// The exact p99 of the pooled requests is not recorded.
     pub p99_ns: f64,
 }
 
@@ -108,7 +108,7 @@ struct Series<'a> {
 /// A bad stretch, with positions given as indices of intervals.
 struct Stretch {
     intervals: Range<usize>,
-    /// The intervals in which the trouble may have begun.
+    /// The intervals in which the problem may have begun.
     onset: Range<usize>,
     summary: Part,
 }
@@ -118,8 +118,8 @@ impl Series<'_> {
         Part::new(self.runs.iter().flat_map(|bins| &bins[intervals.clone()]))
     }
 
-    /// Divides the series into periods of about `min_requests` requests or more. Returns the number of
-    /// intervals per period and the periods, or `None` if there would be too few.
+    /// Divides the series into periods of about `min_requests` requests or more. Returns the number
+    /// of intervals per period and the periods, or `None` if there would be too few.
     fn divide(&self, min_requests: u64) -> Option<(usize, Vec<Part>)> {
         let count = (self.requests / min_requests)
             .min(MAX_PERIODS)
@@ -146,8 +146,8 @@ impl Series<'_> {
         let worst = bad_stretches(&periods, |period| period.counts.failed_share() > threshold)
             .into_iter()
             .min_by_key(|stretch| Reverse((merge(stretch).failures(), stretch.len())))?;
-        // Trim the intervals without failures from both ends. Otherwise the error rate would depend on the
-        // size of the periods.
+        // Trim the intervals without failures from both ends. Otherwise the error rate would depend
+        // on the size of the periods.
         let untrimmed = self.intervals(&worst, size);
         let has_failures = |&index: &usize| self.pool(index..index + 1).failures() > 0;
         let first = untrimmed.clone().find(has_failures)?;
@@ -273,7 +273,7 @@ mod tests {
             (|i| (20..80).contains(&i), 0, 1_000, Some((20, 80))),
             // Only slightly worse than the other periods.
             (|i| i > 60, 19, 9, None),
-            // So many periods are bad that they become the reference.
+            // With more than 90% bad periods, they become the reference.
             (|i| i > 5, 90, 0, None),
         ];
         for (is_bad, p99_ms, failed, expected) in cases {

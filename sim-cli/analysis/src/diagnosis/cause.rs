@@ -191,7 +191,8 @@ fn classify(verdict: Verdict, context: Context, mean: Mean<'_>) -> Option<Cause>
         Verdict::Failing => classify_failures(context, mean),
         Verdict::Refusing => classify_refusals(context, mean),
         Verdict::Backlogged => cache_misses.unwrap_or(Cause::Backlog),
-        // Rejected clients that retry immediately inflate the offered load, but not the utilization.
+        // Rejected clients that retry immediately inflate the offered load, but not the
+        // utilization.
         Verdict::Overloaded if hit_balancer_limit(mean) && mean(MetricId::Utilization) < BUSY => {
             Cause::BalancerLimit
         }

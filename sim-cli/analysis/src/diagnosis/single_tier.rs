@@ -70,7 +70,8 @@ pub enum Diagnosis {
     NoFailureDetection,
     /// Outlier detection is the only protection, and it ejects late and only up to a cap.
     OutlierDetectionOnly,
-    /// A server that fails fast has no requests in flight, so a least-connections policy prefers it.
+    /// A server that fails fast has no requests in flight, so a least-connections policy prefers
+    /// it.
     PrefersFailingServers,
     /// The load balancers' per-server limit keeps servers below their concurrency.
     PerServerLimit {

@@ -275,13 +275,13 @@ fn the_reason_for_cache_misses_depends_on_what_the_policy_knows() {
         ("'cache_aware'", 2, CacheMissReason::PartialKnowledge),
         ("'cache_aware'", 1, CacheMissReason::ImbalanceFallback),
         (
-            "{ score = { knows = 'events', weights.match = 1 } }",
+            "{ score = { knows = 'events', match = 1 } }",
             2,
             CacheMissReason::PrefersEvenLoad,
         ),
     ] {
         let changes = format!(
-            "servers.0.memory.size = 100
+            "servers.0.memory = {{ size = 100, miss.constant.mean = '10ms' }}
              workload.keys.uniform.count = 100
              nodes.count = {balancers}
              policy = {policy}"
