@@ -11,7 +11,7 @@ use lbsim_analysis::scenario::is_sweep;
 use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
 use lbsim_render::format::number;
 use lbsim_render::format::{errors, listed};
-use lbsim_render::text::scenario as fleet;
+use lbsim_render::{json, text};
 use serde::Serialize;
 use sim_core::base::time::seconds;
 use sim_core::config::{ConfigError, PolicyConfig, Scenario};
@@ -79,10 +79,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
         if !args.json {
             return Err(errors::failure(base, file, errors));
         }
-        print(&format!(
-            "{}\n",
-            lbsim_render::json::errors::document(base, file, errors)
-        ))?;
+        print(&format!("{}\n", json::errors::document(base, file, errors)))?;
         Ok(ExitCode::from(EXIT_BAD_INPUT))
     };
     let input = match args.scenario.open() {
@@ -106,7 +103,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
     } else {
         match input.read(set) {
             Ok((scenario, _)) if args.json => print(&scenario_json(&scenario)),
-            Ok((scenario, _)) => print(&fleet::summary(&scenario)),
+            Ok((scenario, _)) => print(&text::scenario::summary(&scenario)),
             Err(errors) => report_errors((file, text), (file, text), &errors),
         }
     }

@@ -19,7 +19,7 @@ use lbsim_render::error::CliError;
 use lbsim_render::html;
 use lbsim_render::json::comparison::ComparisonsJson;
 use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
-use lbsim_render::text::run as summary;
+use lbsim_render::text::run;
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::document::with_policy;
 use sim_core::report::Results;
@@ -193,11 +193,11 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         }
     }
     let has_no_faults = results.points.iter().all(|point| point.scenario.is_calm());
-    let no_faults_note = if has_no_faults { summary::CALM } else { "" };
+    let no_faults_note = if has_no_faults { run::CALM } else { "" };
     if let Some(html) = &args.html {
         let notes = results
             .scenario()
-            .map(|_| summary::notes(&results, &[]))
+            .map(|_| run::notes(&results, &[]))
             .unwrap_or_default();
         let notes = notes
             + &comparison::sizing_lines(&comparisons[0], &sizing_notes)

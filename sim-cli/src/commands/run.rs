@@ -14,8 +14,8 @@ use lbsim_import::trace::SkippedLines;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::metrics;
 use lbsim_render::html;
-use lbsim_render::json::run as json;
-use lbsim_render::text::run::{self as summary, MetricSelection};
+use lbsim_render::text::run::MetricSelection;
+use lbsim_render::{json, text};
 use serde::Serialize;
 use sim_core::config::{Scenario, TraceConfig};
 
@@ -115,7 +115,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     }
     let checks = assertions::evaluate(&results);
     let ranking_metric = RankingMetric::for_results(&results, &requested_metrics);
-    let headline = summary::answer(&results, ranking_metric);
+    let headline = text::run::answer(&results, ranking_metric);
     let variants = if is_quiet && html.is_none() {
         String::new()
     } else {
@@ -124,13 +124,13 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     if let Some(out) = out {
         let extras = ManifestExtras {
             answer: &headline,
-            notes: summary::notes(&results, &skipped),
+            notes: text::run::notes(&results, &skipped),
             traces: &skipped,
         };
         folder::write(out, &results, &runs, extras).map_err(failed)?;
     }
     if let Some(html) = html {
-        let notes = summary::notes(&results, &skipped) + &variants;
+        let notes = text::run::notes(&results, &skipped) + &variants;
         let film = |scenario: &Scenario| input.film(scenario, args.threads);
         html::write(html, &results, &notes, ranking_metric, None, Some(&film))?;
     }
@@ -140,12 +140,12 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         named => MetricSelection::Named(named),
     };
     let text = if *json {
-        format!("{}\n", json::result_json(&results, &checks, &skipped))
+        format!("{}\n", json::run::result_json(&results, &checks, &skipped))
     } else if *quiet {
         checks
             .iter()
             .filter(|check| !check.pass)
-            .map(|check| lbsim_render::text::assertions::describe(check) + "\n")
+            .map(|check| text::assertions::describe(check) + "\n")
             .collect()
     } else {
         let written = [
@@ -163,7 +163,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         };
         headline
             + &variants
-            + &summary::text(&results, &checks, &skipped, selection)
+            + &text::run::text(&results, &checks, &skipped, selection)
             + &format!("\n{end}\n")
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
@@ -180,14 +180,14 @@ fn compare_fault_variants(
 ) -> Result<String, CliError> {
     let scenario = &*task.plan.subjects[0].scenario;
     if scenario.policies.len() > 1 && scenario.is_calm() {
-        return Ok(summary::CALM.to_owned());
+        return Ok(text::run::CALM.to_owned());
     }
     let mut text = String::new();
     for (description, variant) in scenario.otherwise() {
         let headline = if task.plan.time_s() > OTHERWISE_MAX_S {
             "not simulated here, for it takes long\n".to_owned()
         } else {
-            summary::answer(&simulate_like(task, variant)?, ranking_metric)
+            text::run::answer(&simulate_like(task, variant)?, ranking_metric)
         };
         text += &[description, ": ", &headline].concat();
     }
