@@ -25,6 +25,9 @@ pub type OpenTrace<'a> = dyn Fn(&TraceConfig) -> Result<Box<dyn TraceSource>, St
 
 /// The maximum number of threads. More would not speed up any run.
 const MAX_THREADS: usize = 1024;
+
+// The cost model of `Job::estimate`. Each cost is wall-clock time on one thread.
+
 /// The base cost of simulating a request, measured with 1,000 servers.
 const REQUEST_NS: f64 = 200.0;
 /// The extra cost of a request in the general request loop.

@@ -132,21 +132,21 @@ pub fn error(scenario: &Scenario) -> Option<ConfigError> {
 }
 
 /// Simulates all policies concurrently and writes the animation. A write error stops the runs.
-pub fn write(film: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io::Result<()> {
+pub fn write(animation: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let timeline = Timeline {
-        frame_ns: frame_ns(film.scenario),
-        frames: frame_count(film.scenario),
-        runs: runs(film.scenario),
+        frame_ns: frame_ns(animation.scenario),
+        frames: frame_count(animation.scenario),
+        runs: runs(animation.scenario),
     };
-    let header = Header::new(film.scenario, film.toml, timeline);
+    let header = Header::new(animation.scenario, animation.toml, timeline);
     out.write_all(json::to_line(&header).as_bytes())?;
     out.flush()?;
     let records_per_flush = RECORDS_PER_FLUSH
-        * if film.run.is_some() {
+        * if animation.run.is_some() {
             1
         } else {
-            runs(film.scenario)
+            runs(animation.scenario)
         };
     let (mut written, mut number) = (Ok(()), 0);
     let mut write = |frame: Vec<u8>| {
@@ -157,10 +157,10 @@ pub fn write(film: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io
             .and_then(|()| if should_flush { out.flush() } else { Ok(()) });
         written.is_ok()
     };
-    let results = match film.run {
+    let results = match animation.run {
         // Stay on this thread, because WebAssembly in a browser cannot spawn threads.
-        Some(policy) => vec![simulate(film, executor, policy, &mut write)],
-        None => simulate_all(film, executor, &mut write),
+        Some(policy) => vec![simulate(animation, executor, policy, &mut write)],
+        None => simulate_all(animation, executor, &mut write),
     };
     written?;
     let stopped = || "a newer film has taken its place".to_owned();
@@ -182,17 +182,17 @@ type RecordSink<'a> = dyn FnMut(Vec<u8>) -> bool + Send + 'a;
 /// Simulates each policy on its own thread. Passes their records to `sink` in round-robin order
 /// until one run has no more.
 fn simulate_all(
-    film: &Film<'_>,
+    animation: &Film<'_>,
     executor: &Executor,
     sink: &mut RecordSink<'_>,
 ) -> Vec<RunOutcome> {
     thread::scope(|scope| {
-        let runs = (0..runs(film.scenario)).map(|policy| {
+        let runs = (0..runs(animation.scenario)).map(|policy| {
             let (sender, frames) = sync_channel(MAX_RECORDS_AHEAD);
             let mut send = move |frame| sender.send(frame).is_ok();
             (
                 frames,
-                scope.spawn(move || simulate(film, executor, policy, &mut send)),
+                scope.spawn(move || simulate(animation, executor, policy, &mut send)),
             )
         });
         let (frames, runs): (Vec<_>, Vec<_>) = runs.unzip();
@@ -207,14 +207,14 @@ fn simulate_all(
 
 /// Simulates one policy and passes its records to `sink`.
 fn simulate(
-    film: &Film<'_>,
+    animation: &Film<'_>,
     executor: &Executor,
     policy: usize,
     sink: &mut RecordSink<'_>,
 ) -> RunOutcome {
     let Film {
         scenario, traces, ..
-    } = *film;
+    } = *animation;
     let job = Job::new(scenario);
     let max_threads = (executor.threads / runs(scenario)).max(1);
     let threads = ((job.cost_ns / WORK_PER_THREAD_NS) as usize).clamp(1, max_threads);
@@ -288,7 +288,7 @@ mod tests {
         scenario
     }
 
-    fn film(scenario: &Scenario) -> Film<'_> {
+    fn animation(scenario: &Scenario) -> Film<'_> {
         Film {
             scenario,
             toml: "",
@@ -304,7 +304,7 @@ mod tests {
         let [serial, parallel] = [1, 8].map(|threads| {
             let mut bytes = Vec::new();
             let executor = Executor::new(Some(threads));
-            write(&film(&scenario), &executor, &mut bytes).expect("written");
+            write(&animation(&scenario), &executor, &mut bytes).expect("written");
             bytes
         });
         assert!(serial == parallel);
@@ -330,7 +330,7 @@ mod tests {
             faults = [{ at = '1s', fail_fast = { servers = '0..5' } }]";
         let scenario = Scenario::parse(toml, &[], &|_| unreachable!()).expect("valid");
         let mut bytes = Vec::new();
-        write(&film(&scenario), &Executor::new(Some(2)), &mut bytes).expect("written");
+        write(&animation(&scenario), &Executor::new(Some(2)), &mut bytes).expect("written");
         let (header, mut rest) =
             bytes.split_at(bytes.iter().position(|b| *b == b'\n').expect("a line"));
         let header: Value = serde_json::from_slice(header).expect("JSON");
@@ -397,7 +397,7 @@ mod tests {
             executor: &executor,
             done_ns: Vec::new(),
         };
-        write(&film(&scenario), &executor, &mut client).expect_err("the client disconnects");
+        write(&animation(&scenario), &executor, &mut client).expect_err("the client disconnects");
         let whole_ns = 2 * Job::new(&scenario).cost_ns;
         assert!(
             client

@@ -107,7 +107,7 @@ impl Given {
     /// gzip. Returns `None` if it would be too long or cannot be written.
     pub fn film(&self, scenario: &Scenario, threads: Option<usize>) -> Option<Vec<u8>> {
         let traces = |config: &TraceConfig| self.trace(config);
-        let film = Film {
+        let animation = Film {
             scenario,
             toml: &self.text,
             traces: &traces,
@@ -116,7 +116,7 @@ impl Given {
         };
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         let written = film::error(scenario).is_none()
-            && film::write(&film, &Executor::new(threads), &mut encoder).is_ok();
+            && film::write(&animation, &Executor::new(threads), &mut encoder).is_ok();
         encoder.finish().ok().filter(|_| written)
     }
 

@@ -107,7 +107,8 @@ pub fn list(args: &ListArgs) -> Result<ExitCode, CliError> {
 }
 
 impl Listing {
-    /// Returns the text of the entries that have `word` in their name or, if there are none, in their text. An empty word matches everything.
+    /// Returns the text of the entries that have `word` in their name or, if there are none, in
+    /// their text. An empty word matches everything.
     fn search(&self, word: &str) -> String {
         // The list spells `servers.0.count` as `servers.N.count`.
         let normalize = |segment: &str| {

@@ -131,8 +131,15 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     }
     if let Some(html) = html {
         let notes = text::run::notes(&results, &skipped) + &variants;
-        let film = |scenario: &Scenario| input.film(scenario, args.threads);
-        html::write(html, &results, &notes, ranking_metric, None, Some(&film))?;
+        let animation = |scenario: &Scenario| input.film(scenario, args.threads);
+        html::write(
+            html,
+            &results,
+            &notes,
+            ranking_metric,
+            None,
+            Some(&animation),
+        )?;
     }
     let selection = match &requested_metrics[..] {
         [] if args.all => MetricSelection::All,
