@@ -238,7 +238,7 @@ fn simulate(
             runs: vec![run],
             ..Point::new(scenario, policy, String::new())
         };
-        (film.summarize)(&point)
+        (animation.summarize)(&point)
     }))
 }
 
