@@ -147,7 +147,11 @@ impl Browser {
             bytes.pop();
             let mut response: Value = serde_json::from_slice(&bytes).expect("JSON");
             if response["id"] == self.last_id {
-                assert!(response["error"].is_null(), "{method}: {}", response["error"]);
+                assert!(
+                    response["error"].is_null(),
+                    "{method}: {}",
+                    response["error"]
+                );
                 return response["result"].take();
             }
             let params = response["params"].take();
@@ -257,7 +261,9 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
     page.wait("/^Servers 4 and 5 of 12 are restarting/.test($('.sentence').textContent)");
 
     // A policy that is typed into the editor is shown immediately, in the same failure test.
-    page.run(r#"setEditorText(editorText() + '\n[policy.mine]\nlowest = "active"'); submitEditorText()"#);
+    page.run(
+        r#"setEditorText(editorText() + '\n[policy.mine]\nlowest = "active"'); submitEditorText()"#,
+    );
     page.wait("animation.sides[1]?.name === 'mine' && animation.events[0]?.kind === 'restart'");
     page.run("undo()");
     page.wait("animation.sides[1]?.name !== 'mine'");
@@ -335,7 +341,9 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     page.call("Emulation.setDeviceMetricsOverride", phone);
     page.call("Page.navigate", json!({ "url": "about:blank" }));
     page.call("Page.navigate", json!({ "url": link }));
-    page.wait("typeof animation === 'object' && animation.events.length && animation.sides.length === 2");
+    page.wait(
+        "typeof animation === 'object' && animation.events.length && animation.sides.length === 2",
+    );
     assert_eq!(
         page.run("[$('#steps-to-do').textContent, drill]"),
         json!([steps, {}])

@@ -71,9 +71,17 @@ fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
         [DIGESTS, FIRST_DRILL_LINE].map(|script| page.run(&script.replace("TOML", &scenario)))
     };
     let on_site = responses(&mut page);
-    let is_success = |digest: &Value| digest.as_str().is_some_and(|digest| digest.starts_with("200 "));
+    let is_success = |digest: &Value| {
+        digest
+            .as_str()
+            .is_some_and(|digest| digest.starts_with("200 "))
+    };
     assert!(
-        on_site[0].as_array().expect("a list").iter().all(is_success),
+        on_site[0]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .all(is_success),
         "{}",
         on_site[0]
     );
