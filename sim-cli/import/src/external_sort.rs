@@ -1,4 +1,6 @@
-//! Sorts more rows than memory holds: sorted parts lie in temporary files, and are read side by side.
+//! An external merge sort, for logs with more requests than fit in memory.
+//!
+//! Sorted runs of rows are written to temporary files and merged with a heap.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,74 +10,80 @@ use std::io::{self, BufReader, BufWriter, Seek, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Rows in memory: some 10 MB. Tests need no million of rows to fill several files, and browsers have none.
-const ROWS_MAX: usize = if cfg!(target_family = "wasm") {
+/// Maximum number of rows in memory, which take some tens of megabytes. A browser has no temporary
+/// files. Tests use a low limit so that small inputs fill several files.
+const MAX_ROWS: usize = if cfg!(target_family = "wasm") {
     usize::MAX
 } else if cfg!(test) {
     1 << 12
 } else {
     1 << 19
 };
-/// What is read of a part at once [bytes].
-const BUFFER: usize = 1 << 16;
+/// Size of the read buffer of each run.
+const BUFFER_BYTES: usize = 1 << 16;
 
+/// A collection of rows that spills to disk and is iterated in ascending order.
 #[derive(Default)]
 pub struct ExternalSorter<T> {
     rows: Vec<T>,
-    /// Each with [`ROWS_MAX`] rows.
-    parts: Vec<File>,
+    /// Temporary files with [`MAX_ROWS`] sorted rows each.
+    runs: Vec<File>,
 }
 
 impl<T: Copy + Ord + Serialize + DeserializeOwned> ExternalSorter<T> {
+    /// Adds a row. Fails if a temporary file cannot be written.
     pub fn push(&mut self, row: T) -> Result<(), String> {
         self.rows.push(row);
-        if self.rows.len() < ROWS_MAX {
+        if self.rows.len() < MAX_ROWS {
             Ok(())
         } else {
-            self.write_part().map_err(failed)
+            self.write_run().map_err(temp_file_error)
         }
     }
 
-    fn write_part(&mut self) -> io::Result<()> {
+    fn write_run(&mut self) -> io::Result<()> {
         self.rows.sort_unstable();
-        let mut part = BufWriter::new(tempfile::tempfile()?);
+        let mut run = BufWriter::new(tempfile::tempfile()?);
         for row in self.rows.drain(..) {
-            part.write_all(&postcard::to_allocvec(&row).expect("numbers"))?;
+            run.write_all(&postcard::to_allocvec(&row).expect("rows consist of numbers"))?;
         }
-        self.parts.push(part.into_inner()?);
+        self.runs.push(run.into_inner()?);
         Ok(())
     }
 
-    /// Shows all rows in order.
-    pub fn each(&mut self, mut each: impl FnMut(T) -> Result<(), String>) -> Result<(), String> {
+    /// Calls `each` with every row in ascending order. The rows stay in the sorter.
+    pub fn try_for_each(
+        &mut self,
+        mut each: impl FnMut(T) -> Result<(), String>,
+    ) -> Result<(), String> {
         self.rows.sort_unstable();
-        let mut parts: Vec<Box<dyn Iterator<Item = io::Result<T>> + '_>> =
+        let mut runs: Vec<Box<dyn Iterator<Item = io::Result<T>> + '_>> =
             vec![Box::new(self.rows.iter().copied().map(Ok))];
-        for part in &mut self.parts {
-            part.rewind().map_err(failed)?;
-            let mut part = BufReader::with_capacity(BUFFER, part);
-            parts.push(Box::new((0..ROWS_MAX).map(move |_| {
-                let row = postcard::from_io((&mut part, &mut []));
+        for run in &mut self.runs {
+            run.rewind().map_err(temp_file_error)?;
+            let mut run = BufReader::with_capacity(BUFFER_BYTES, run);
+            runs.push(Box::new((0..MAX_ROWS).map(move |_| {
+                let row = postcard::from_io((&mut run, &mut []));
                 row.map(|(row, _)| row).map_err(io::Error::other)
             })));
         }
-        // The next row of each part, and the parts whose next row is not there yet.
-        let (mut next, mut behind) = (BinaryHeap::new(), (0..parts.len()).collect::<Vec<_>>());
+        // The heap holds the next row of every run that is not listed in `to_refill`.
+        let (mut next, mut to_refill) = (BinaryHeap::new(), (0..runs.len()).collect::<Vec<_>>());
         loop {
-            for number in behind.drain(..) {
-                let row = parts[number].next().transpose().map_err(failed)?;
-                next.extend(row.map(|row| Reverse((row, number))));
+            for index in to_refill.drain(..) {
+                let row = runs[index].next().transpose().map_err(temp_file_error)?;
+                next.extend(row.map(|row| Reverse((row, index))));
             }
-            let Some(Reverse((row, number))) = next.pop() else {
+            let Some(Reverse((row, index))) = next.pop() else {
                 return Ok(());
             };
             each(row)?;
-            behind.push(number);
+            to_refill.push(index);
         }
     }
 }
 
-fn failed(error: io::Error) -> String {
+fn temp_file_error(error: io::Error) -> String {
     let folder = std::env::temp_dir();
     format!(
         "a temporary file in {} failed: {error}; TMPDIR names another folder",

@@ -1,21 +1,28 @@
-//! Reads what a fleet leaves behind, for lbsim: logs and configurations become a scenario, and recorded requests arrive again.
+//! Builds lbsim scenarios from access logs, metrics and load balancer configurations, and replays
+//! recorded requests.
 //!
-//! Files come as readers, so all of this works where there are no files. Start with [`Files`] or [`trace::Traces`].
+//! Start with [`Inputs`] to import files, or with [`trace::Traces`] to replay a trace. All inputs
+//! are passed as readers, so the crate also works in a browser, which has no file system.
+//!
+//! A *slot* is one unit of a server's concurrency: a server with 8 slots processes 8 requests at
+//! the same time and queues the rest.
 
-mod external_sort; // more requests than memory holds
-mod files; // all files of a fleet together
-mod fleet;
-mod load; // what people know of it
-mod logs; // requests out of logs
-mod metrics; // figures of many requests
-pub mod proxy; // configurations of load balancers
+mod diagnostic;
+mod external_sort;
+mod from_logs;
+mod inputs;
+mod load_fit;
+mod logs;
+mod metrics;
+pub mod proxy;
 mod queries;
-pub mod trace; // recorded requests
-mod work; // slots of servers, and work out of response times // a scenario of what the logs show
+mod service_time;
+pub mod trace;
 
-pub use files::{Files, Input, Known};
-pub use fleet::{REQUESTS_HEADER, Requests};
-pub use load::Rate;
+pub use diagnostic::Diagnostic;
+pub use from_logs::{REQUESTS_HEADER, Requests};
+pub use inputs::{Files, Input, Known};
+pub use load_fit::Rate;
 pub use metrics::programs;
 pub use queries::{
     KubernetesResources, PrometheusQuery, kubernetes_resources, queries, queries_by_exporter,
@@ -28,18 +35,20 @@ use sim_core::document::tables::{at, lay, set, take};
 use sim_core::document::units::{RawRate, parse_rate};
 use toml::{Table, Value};
 
-/// What people know of the requests that a server works on at once.
+/// What is known about the concurrency of a server. This is the value of `--slots`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Slots {
+    /// The number of requests that a server processes concurrently.
     Number(u32),
-    /// How busy servers are: with a rate and a time, that is the number too.
+    /// The utilization of the servers, from 0 to 1. The concurrency follows from it, the request
+    /// rate and the service time.
     Busy(f64),
 }
 
 impl FromStr for Slots {
     type Err = String;
 
-    /// `12` or `55%`
+    /// Parses a concurrency such as `12`, or a utilization such as `55%`.
     fn from_str(text: &str) -> Result<Self, String> {
         match (parse_rate(text), text.trim().parse()) {
             (Ok(RawRate::Percent(share)), _) if share <= 100.0 => Ok(Self::Busy(share / 100.0)),
@@ -49,79 +58,104 @@ impl FromStr for Slots {
     }
 }
 
-/// What somebody has to say who has no more files.
-const HOW_BUSY: &str = "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
-/// Where response times are missing.
-const HOW_MANY: &str =
+/// The hint for an assumed concurrency if the utilization would determine it.
+const UTILIZATION_HINT: &str =
+    "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
+/// The hint for an assumed concurrency if the logs have no response times.
+const CONCURRENCY_HINT: &str =
     "How many requests does a server work on at once? `lbsim import ... --slots 12`";
-const HOW_SELECTED: &str =
+/// The hint for an assumed load-balancing policy.
+const POLICY_HINT: &str =
     "How are servers selected? Import the configuration of their load balancer too";
-/// Requests that a server works on at once: each one has a slot.
-const CAPACITY: &str = "servers.N.capacity";
-const COUNT: &str = "servers.N.count";
-const RATE: &str = "workload.arrivals.poisson.rate";
-/// What a server works on a request, where no file says it.
-const SERVICE: &str = "servers.N.service.exponential.mean";
-/// How busy servers are taken to be where nobody says it.
-const BUSY: f64 = 0.6;
-/// How many load balancers there are.
-const NODES: &str = "nodes.count";
+/// The scenario key for a server's concurrency. `N` stands for every server group.
+const CAPACITY_KEY: &str = "servers.N.capacity";
+/// The scenario key for the number of servers.
+const COUNT_KEY: &str = "servers.N.count";
+/// The scenario key for the request rate.
+const RATE_KEY: &str = "workload.arrivals.poisson.rate";
+/// The scenario key for the mean service time if no file provides a distribution.
+const SERVICE_KEY: &str = "servers.N.service.exponential.mean";
+/// The utilization that is assumed if neither the user nor a file provides one.
+const DEFAULT_UTILIZATION: f64 = 0.6;
+/// The scenario key for the number of load balancers.
+const NODES_KEY: &str = "nodes.count";
 
-/// Servers that have fewer slots than this, by how busy they are, are kept busy by something else.
-const SLOTS_LEAST: f64 = 0.75;
-const ELSE_BUSY: &str = "Something else than requests keeps servers busy: how many does one work on at once? `lbsim import ... --slots 12`";
+/// The lowest plausible concurrency. If the utilization implies less, something other than requests
+/// keeps the servers busy.
+const MIN_SLOTS: f64 = 0.75;
+/// The hint for a utilization that implies fewer than [`MIN_SLOTS`] slots.
+const BACKGROUND_LOAD_HINT: &str = "Something else than requests keeps servers busy: how many does one work on at once? `lbsim import ... --slots 12`";
 
-/// Slots are whole: with this speed they are as busy as so many would be.
-fn whole(slots: f64) -> (u32, f64) {
-    let whole = slots.round().clamp(1.0, 65_535.0);
-    (whole as u32, (100.0 * slots / whole).round() / 100.0)
+/// Rounds a fractional number of slots. Returns the whole number, and the server speed at which the
+/// utilization stays the same.
+fn round_slots(slots: f64) -> (u32, f64) {
+    let rounded = slots.round().clamp(1.0, 65_535.0);
+    (rounded as u32, (100.0 * slots / rounded).round() / 100.0)
 }
 
-fn is_usual(speed: f64) -> bool {
+fn is_default_speed(speed: f64) -> bool {
     (speed - 1.0).abs() < f64::EPSILON
 }
 
-/// What a file says about a fleet.
-#[derive(Debug, Default)]
-pub struct Imported {
-    /// Keys of a scenario, as in its file.
-    pub settings: Table,
-    /// What was found, for people: one sentence each.
-    pub found: Vec<String>,
-    /// What lbsim does not model, or what seems wrong, each with the line of the file or the key to edit.
-    pub open: Vec<String>,
-    /// Keys whose values no file says, and the question that settles each. `servers.N` is each group.
-    pub guessed: Vec<(&'static str, String)>,
-    fitted: Option<load::Fitted>,
+/// A scenario value that no input file provides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assumption {
+    /// The scenario key. `servers.N` stands for every server group.
+    pub key: &'static str,
+    /// A question for the user, and how to supply the answer.
+    pub hint: String,
 }
 
-fn servers(settings: &Table) -> i64 {
+impl Assumption {
+    fn new(key: &'static str, hint: impl Into<String>) -> Self {
+        let hint = hint.into();
+        Self { key, hint }
+    }
+}
+
+/// The result of an import: a scenario, and what the user should know about it.
+#[derive(Debug, Default)]
+pub struct Imported {
+    /// The scenario as a TOML table, without the assumptions.
+    pub settings: Table,
+    /// What was read from the files, one sentence each.
+    pub found: Vec<Diagnostic>,
+    /// What lbsim does not model or what looks wrong. Each names the line or the key to edit.
+    pub open: Vec<Diagnostic>,
+    /// The values that had to be assumed.
+    pub guessed: Vec<Assumption>,
+    fitted: Option<load_fit::FittedServer>,
+}
+
+/// Returns the number of servers in all groups of a scenario.
+fn server_count(settings: &Table) -> i64 {
     let groups = settings
         .get("servers")
         .and_then(Value::as_array)
         .into_iter()
         .flatten();
-    groups.filter_map(Value::as_table).map(servers_of).sum()
+    groups.filter_map(Value::as_table).map(group_size).sum()
 }
 
-/// `count` may be a table with those of each zone.
-fn servers_of(group: &Table) -> i64 {
+/// Returns the number of servers in a group. Its `count` is a number, or a table of numbers by
+/// zone.
+fn group_size(group: &Table) -> i64 {
     match group.get("count") {
         Some(Value::Table(zones)) => zones.values().filter_map(Value::as_integer).sum(),
         count => count.and_then(Value::as_integer).unwrap_or(1),
     }
 }
 
-const fn is_of_name(c: char) -> bool {
+const fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.')
 }
 
-/// A name for a scenario or a file.
-pub fn usable_name(text: &str) -> String {
+/// Converts `text` into a valid name for a scenario or a file.
+pub fn sanitize_name(text: &str) -> String {
     let name = text
         .chars()
         .take(100)
-        .map(|c| if is_of_name(c) { c } else { '-' });
+        .map(|c| if is_name_char(c) { c } else { '-' });
     let name: String = name.skip_while(|c| *c == '.').collect();
     if name.is_empty() {
         "fleet".to_owned()
@@ -130,17 +164,21 @@ pub fn usable_name(text: &str) -> String {
     }
 }
 
-fn groups(settings: &mut Table) -> impl Iterator<Item = &mut Table> {
+fn server_groups(settings: &mut Table) -> impl Iterator<Item = &mut Table> {
     let groups = settings.get_mut("servers").and_then(Value::as_array_mut);
     groups.into_iter().flatten().filter_map(Value::as_table_mut)
 }
 
 impl Imported {
-    fn is_guess(&self, key: &str) -> bool {
-        self.guessed.iter().any(|(guess, _)| *guess == key)
+    fn is_assumed(&self, key: &str) -> bool {
+        self.guessed.iter().any(|assumption| assumption.key == key)
     }
 
-    /// Slots of the first servers, if they are known.
+    fn remove_assumption(&mut self, key: &str) {
+        self.guessed.retain(|assumption| assumption.key != key);
+    }
+
+    /// Returns the concurrency of the first server group, or `None` if it is only assumed.
     pub fn slots(&self) -> Option<u32> {
         let capacity = self
             .settings
@@ -150,39 +188,43 @@ impl Imported {
             .as_integer()?;
         u32::try_from(capacity)
             .ok()
-            .filter(|_| !self.is_guess(CAPACITY))
+            .filter(|_| !self.is_assumed(CAPACITY_KEY))
     }
 
+    /// Sets the concurrency of all servers and marks it as known.
     pub fn set_slots(&mut self, slots: u32) {
-        for group in groups(&mut self.settings) {
+        for group in server_groups(&mut self.settings) {
             group.insert("capacity".to_owned(), i64::from(slots).into());
         }
-        self.guessed.retain(|(key, _)| *key != CAPACITY);
+        self.remove_assumption(CAPACITY_KEY);
     }
 
-    /// Adds what logs show of the fleet that a configuration describes: its requests, and what its servers do.
-    pub fn add_logs(&mut self, mut logs: Self) {
-        self.found.append(&mut logs.found);
+    /// Merges in the scenario that was derived from logs or metrics.
+    ///
+    /// The measurements provide the arrivals and the service times. The configuration, which is
+    /// `self`, keeps its name, its policy and its server groups.
+    pub fn merge_measured(&mut self, mut measured: Self) {
+        self.found.append(&mut measured.found);
         if self.settings.is_empty() {
-            self.open.append(&mut logs.open);
-            (self.settings, self.guessed) = (logs.settings, logs.guessed);
+            self.open.append(&mut measured.open);
+            (self.settings, self.guessed) = (measured.settings, measured.guessed);
             return;
         }
         let has_slots = self.slots().is_some();
-        let [configured, named] = [&self.settings, &logs.settings].map(servers);
-        if !logs.is_guess(COUNT) && configured != named {
-            if self.is_guess(COUNT) {
-                for group in groups(&mut self.settings) {
+        let [configured, named] = [&self.settings, &measured.settings].map(server_count);
+        if !measured.is_assumed(COUNT_KEY) && configured != named {
+            if self.is_assumed(COUNT_KEY) {
+                for group in server_groups(&mut self.settings) {
                     group.insert("count".to_owned(), named.into());
                 }
-                self.guessed.retain(|(key, _)| *key != COUNT);
+                self.remove_assumption(COUNT_KEY);
             } else {
                 self.open.push(format!(
                     "servers: the configuration has {configured}, and the logs name {named}; do they belong together?"
-                ));
+                ).into());
             }
         }
-        let mut measured = groups(&mut logs.settings)
+        let mut measured_group = server_groups(&mut measured.settings)
             .next()
             .cloned()
             .unwrap_or_default();
@@ -190,50 +232,55 @@ impl Imported {
             .into_iter()
             .chain(has_slots.then_some("capacity"))
         {
-            measured.remove(key);
+            measured_group.remove(key);
         }
-        let mut known: Vec<String> = measured
+        let mut measured_keys: Vec<String> = measured_group
             .keys()
             .map(|key| format!("servers.N.{key}"))
             .collect();
-        // Recorded requests have keys of their own.
+        // A trace replaces the arrivals and also the request keys.
         for (key, replaced) in [("arrivals", "arrivals"), ("arrivals.trace", "keys")] {
-            if at(&logs.settings, &format!("workload.{key}")).is_some() {
+            if at(&measured.settings, &format!("workload.{key}")).is_some() {
                 take(&mut self.settings, &format!("workload.{replaced}"));
-                known.push(format!("workload.{replaced}"));
+                measured_keys.push(format!("workload.{replaced}"));
             }
         }
-        let is_known = |key: &str| known.iter().any(|known| key.starts_with(known));
+        // Warnings and assumptions about a value are obsolete once it is measured.
         self.open
-            .retain(|line| known.iter().all(|key| !line.contains(key)));
-        self.guessed.retain(|(key, _)| !is_known(key));
-        // The configuration says these.
-        logs.guessed
-            .retain(|(key, _)| !["policy", COUNT].contains(key));
-        self.open.append(&mut logs.open);
-        self.guessed.append(&mut logs.guessed);
-        for group in groups(&mut self.settings) {
-            group.extend(measured.clone());
+            .retain(|warning| !measured_keys.iter().any(|key| warning.is_about(key)));
+        self.guessed.retain(|assumption| {
+            !measured_keys
+                .iter()
+                .any(|key| assumption.key.starts_with(key))
+        });
+        // The configuration provides the policy and the server count.
+        measured.remove_assumption("policy");
+        measured.remove_assumption(COUNT_KEY);
+        self.open.append(&mut measured.open);
+        self.guessed.append(&mut measured.guessed);
+        for group in server_groups(&mut self.settings) {
+            group.extend(measured_group.clone());
         }
         let nodes = self.settings.remove("nodes");
-        let logged = at(&logs.settings, "nodes.count").and_then(Value::as_integer);
+        let logged = at(&measured.settings, "nodes.count").and_then(Value::as_integer);
         if nodes.is_none() && logged > Some(1) {
-            self.guessed.retain(|(key, _)| *key != NODES);
+            self.remove_assumption(NODES_KEY);
         }
-        logs.settings
+        measured
+            .settings
             .retain(|key, _| !matches!(key, "name" | "policy" | "servers"));
-        lay(&mut self.settings, logs.settings);
+        lay(&mut self.settings, measured.settings);
         self.settings
             .extend(nodes.map(|nodes| ("nodes".to_owned(), nodes)));
     }
 
-    /// The settings, with `[[guessed]]`.
-    fn with_guesses(&self) -> Table {
+    /// Returns the settings, with one `[[guessed]]` entry per assumption and server group.
+    fn settings_with_assumptions(&self) -> Table {
         let mut settings = self.settings.clone();
-        if self.is_guess(NODES) && at(&settings, NODES).is_none() {
-            set(&mut settings, NODES, "1");
+        if self.is_assumed(NODES_KEY) && at(&settings, NODES_KEY).is_none() {
+            set(&mut settings, NODES_KEY, "1");
         }
-        let rows = self.guessed.iter().flat_map(|(key, ask)| {
+        let rows = self.guessed.iter().flat_map(|Assumption { key, hint }| {
             let key = self.key(key);
             let groups = key
                 .split_once(".N.")
@@ -246,7 +293,7 @@ impl Imported {
                 let row = [
                     ("key", key.into()),
                     ("value", value),
-                    ("ask", ask.as_str().into()),
+                    ("ask", hint.as_str().into()),
                 ];
                 Some(
                     row.map(|(key, value)| (key.to_owned(), value))
@@ -262,15 +309,22 @@ impl Imported {
         settings
     }
 
-    /// The scenario file. What was found and what is open stands above its keys.
+    /// Formats the scenario as a TOML file. The notes and warnings are comments at the top.
     pub fn scenario(&self) -> String {
-        let found = self.found.iter().cloned();
-        let open = self.open.iter().map(|line| format!("to check: {line}"));
-        let comments: Vec<_> = found
-            .chain(open)
+        let notes = self.found.iter().map(ToString::to_string);
+        let warnings = self
+            .open
+            .iter()
+            .map(|warning| format!("to check: {warning}"));
+        let comments: Vec<_> = notes
+            .chain(warnings)
             .map(|line| format!("# {line}\n"))
             .collect();
-        format!("{}\n{}", comments.concat(), self.with_guesses())
+        format!(
+            "{}\n{}",
+            comments.concat(),
+            self.settings_with_assumptions()
+        )
     }
 }
 

@@ -1,7 +1,8 @@
-//! Requests out of logs, however long these are.
+//! Reads the requests of access logs of any size.
 //!
-//! Requests are sorted by the moment at which they reached a server. A first pass over them finds those of a wrong clock and
-//! how servers work, a second one the work of each request.
+//! Requests are sorted by the time at which they reached a server, and then read twice. The first
+//! pass finds the valid time range and samples the busiest period, from which the server model is
+//! estimated. The second pass computes the service time of each request.
 
 use std::collections::BTreeMap;
 
@@ -10,109 +11,119 @@ use sim_core::base::time::{MICROSECOND, Nanos, show};
 use sim_core::model::trace::Stamp;
 
 use super::external_sort::ExternalSorter;
-use super::fleet::{Fleet, Requests};
-use super::work::{self, Servers, Visit};
-use super::{CAPACITY, ELSE_BUSY, Input, Known, SLOTS_LEAST, Slots, usable_name, whole};
+use super::from_logs::{LogSummary, Requests};
+use super::service_time::{self, ServiceTimeSolver, Span};
+use super::{
+    BACKGROUND_LOAD_HINT, CAPACITY_KEY, Input, Known, MIN_SLOTS, Slots, round_slots, sanitize_name,
+};
 use crate::proxy;
-use crate::trace::log::{Entry, Log, Part};
+use crate::trace::log::{Entry, LogFormat, Part};
 use crate::trace::reader::Reader;
 use crate::trace::{SkippedLines, hash};
 
-/// Share of requests that may have a wrong time.
-const STRAYS_MAX: f64 = 0.01;
-/// The way between load balancer and server, which no log states: usual within a data centre.
+/// The fraction of requests at each end of the logs whose timestamps may be wrong.
+const MAX_STRAY_FRACTION: f64 = 0.01;
+/// The assumed one-way delay between a load balancer and a server. Logs do not record it. The value
+/// is typical within a data center.
 pub const NETWORK_NS: i64 = 100 * MICROSECOND.cast_signed();
-/// More servers are something else, such as clients.
-const SERVERS_MAX: usize = 100_000;
-/// Requests in a row from which it is found how servers work.
-const SAMPLE: usize = 1 << 18;
+/// A field with more distinct values holds something other than servers, such as clients.
+const MAX_SERVERS: usize = 100_000;
+/// The number of consecutive requests from which the server model is estimated.
+const SAMPLE_SIZE: usize = 1 << 18;
 
-/// Servers as logs name them.
+/// Assigns an index to each server that the logs name.
 #[derive(Default)]
-struct Places {
+struct Destinations {
     /// The backends of the configuration.
     configured: Vec<proxy::Fleet>,
-    /// By backend and name.
-    numbers: BTreeMap<String, usize>,
-    all: Vec<Place>,
-    /// The one in the line before.
+    /// Indices into `all`, by `backend/server`.
+    indices: BTreeMap<String, usize>,
+    all: Vec<Destination>,
+    /// The index of the destination in the previous line.
     last: usize,
 }
 
-struct Place {
+/// A server of a backend, or the backend itself for requests that reached no server.
+struct Destination {
     backend: String,
-    /// False: nobody in the backend was reached.
+    /// False if the requests reached no server.
     is_server: bool,
     requests: u64,
 }
 
+/// The requests of all logs of an import.
 #[derive(Default)]
 pub struct Logs {
-    /// That of the first one.
+    /// The name of the first log.
     pub name: String,
-    visits: ExternalSorter<Visit>,
-    places: Places,
-    /// The program that wrote the first one, as in scenarios.
+    spans: ExternalSorter<Span>,
+    destinations: Destinations,
+    /// The scenario name of the first known load balancer among the logs. Empty if there is none.
     pub system: &'static str,
-    /// The coarsest of all [ns].
+    /// The coarsest timestamp resolution of all logs.
     pub resolution_ns: Nanos,
-    /// First and last arrival in each file [ns since 1970].
-    spans: Vec<(i64, i64)>,
+    /// The first and the last arrival of each file, in nanoseconds since the Unix epoch.
+    periods: Vec<(i64, i64)>,
+    /// Whether every log names the server of each request.
     pub has_servers: bool,
-    /// The one whose requests the scenario repeats.
+    /// The backend whose requests the scenario replays.
     pub backend: String,
-    pub found: Vec<String>,
-    pub open: Vec<String>,
+    /// What was read from the logs.
+    pub notes: Vec<String>,
+    /// What looks wrong in the logs.
+    pub warnings: Vec<String>,
 }
 
-fn span_ns(visits: &[Visit]) -> Nanos {
-    visits
+fn duration_ns(spans: &[Span]) -> Nanos {
+    spans
         .last()
-        .map_or(0, |last| last.start_ns.abs_diff(visits[0].start_ns))
+        .map_or(0, |last| last.start_ns.abs_diff(spans[0].start_ns))
 }
 
-fn visit(entry: &Entry<'_>, server: u32) -> Visit {
+/// Returns the time that a logged request spent at its server, excluding the network delay.
+fn span_at_server(entry: &Entry<'_>, server: u32) -> Span {
     let arrived_ns = entry.arrived_ns();
     let start_ns = arrived_ns.saturating_add_unsigned(entry.waited_ns) + NETWORK_NS;
     let end_ns = entry.at_server_ns.map_or(start_ns, |ns| {
         (start_ns + 1).max(start_ns.saturating_add_unsigned(ns) - 2 * NETWORK_NS)
     });
     let key = hash(entry.text(Part::Key).as_bytes()).cast_signed();
-    let (took_ns, is_good) = (entry.took_ns, entry.is_good());
-    Visit {
+    let (took_ns, is_success) = (entry.took_ns, entry.is_success());
+    Span {
         start_ns,
         end_ns,
         server,
         arrived_ns,
         took_ns,
         key,
-        is_good,
+        is_success,
     }
 }
 
-impl Places {
-    /// The number of the server in a line.
-    fn number(&mut self, entry: &Entry<'_>) -> u32 {
+impl Destinations {
+    /// Counts a request and returns the index of its destination.
+    fn record(&mut self, entry: &Entry<'_>) -> u32 {
         let server = entry.text(Part::Server);
         let backend = match entry.text(Part::Backend) {
-            // Nobody was reached: it is one more of the backend before it.
+            // A request that reached no server is attributed to the backend of the previous line.
             "" if server.is_empty() => self.all.get(self.last).map_or("", |last| &last.backend),
             backend => backend,
         };
         self.last = *self
-            .numbers
+            .indices
             .entry(format!("{backend}/{server}"))
             .or_insert(self.all.len());
         if self.last == self.all.len() {
             // Some lines name only the server, and the configuration knows its backend.
-            let is_its = |one: &&proxy::Fleet| backend.is_empty() && one.has(server);
+            let has_server =
+                |upstream: &&proxy::Fleet| backend.is_empty() && upstream.has_server(server);
             let backend = self
                 .configured
                 .iter()
-                .find(is_its)
-                .map_or(backend, |one| &one.name);
+                .find(has_server)
+                .map_or(backend, |upstream| &upstream.name);
             let backend = backend.to_owned();
-            self.all.push(Place {
+            self.all.push(Destination {
                 backend,
                 is_server: !server.is_empty(),
                 requests: 0,
@@ -122,21 +133,25 @@ impl Places {
         self.last as u32
     }
 
-    /// The backend with the most requests, of those in the configuration if there are any, and which ones are left out.
-    /// `None`: there are no requests. `stated`: the one that is meant.
-    fn chosen(&self, stated: Option<&str>) -> Option<(String, Option<String>)> {
+    /// Selects the backend to import. Returns its name and a warning that lists the others, or
+    /// `None` if there are no requests.
+    ///
+    /// The backend named `stated` comes first, then those in the configuration. Among equals, the
+    /// one with the most requests wins.
+    fn select_backend(&self, stated: Option<&str>) -> Option<(String, Option<String>)> {
         let mut backends = BTreeMap::<&str, u64>::new();
-        for Place {
+        for Destination {
             backend, requests, ..
         } in &self.all
         {
             *backends.entry(backend).or_default() += requests;
         }
-        let is_configured = |name: &str| self.configured.iter().any(|fleet| fleet.name == name);
+        let is_configured =
+            |name: &str| self.configured.iter().any(|upstream| upstream.name == name);
         let rank =
             |(name, count): &(&&str, &u64)| (stated == Some(**name), is_configured(name), **count);
-        let most = backends.iter().max_by_key(rank)?;
-        let shown = |(name, count): (&&str, &u64)| {
+        let selected = backends.iter().max_by_key(rank)?;
+        let describe = |(name, count): (&&str, &u64)| {
             let name = if name.is_empty() {
                 "without a name"
             } else {
@@ -144,64 +159,76 @@ impl Places {
             };
             format!("{name} ({})", counted(*count, "request"))
         };
-        let others = backends.iter().filter(|other| *other != most);
-        let others: Vec<String> = others.map(shown).collect();
+        let others = backends.iter().filter(|other| *other != selected);
+        let others: Vec<String> = others.map(describe).collect();
         let left_out = (!others.is_empty()).then(|| {
             format!(
                 "the logs are of several backends, and the scenario is of {}; left out: {}; for another one: --backend NAME",
-                shown(most),
+                describe(selected),
                 listed(&others)
             )
         });
-        Some(((*most.0).to_owned(), left_out))
+        Some(((*selected.0).to_owned(), left_out))
     }
 }
 
 impl Logs {
-    /// Reads files in any known format. Lines that are none of its format are counted; a larger share of them than is
-    /// allowed is an error. `fleets`: those of the configuration.
-    pub fn read(files: Vec<Input>, known: &Known, fleets: &[proxy::Fleet]) -> Result<Self, String> {
-        let places = Places {
-            configured: fleets.to_vec(),
-            ..Places::default()
+    /// Reads logs in any known format. `upstreams` are the backends of the configuration.
+    ///
+    /// Malformed lines are counted and skipped. Fails if there are more than `options` allows.
+    pub fn read(
+        files: Vec<Input>,
+        options: &Known,
+        upstreams: &[proxy::Fleet],
+    ) -> Result<Self, String> {
+        let destinations = Destinations {
+            configured: upstreams.to_vec(),
+            ..Destinations::default()
         };
         let name = files
             .first()
             .map_or_else(String::new, |file| file.name.clone());
         let mut logs = Self {
             name,
-            places,
+            destinations,
             has_servers: true,
             ..Self::default()
         };
         for file in files {
-            logs.add(file, known)?;
+            logs.add(file, options)?;
         }
-        let chosen = logs.places.chosen(known.backend.as_deref());
+        let chosen = logs.destinations.select_backend(options.backend.as_deref());
         let (backend, left_out) = chosen.ok_or_else(|| format!("{}: has no request", logs.name))?;
         logs.backend = backend;
-        logs.open.extend(left_out);
+        logs.warnings.extend(left_out);
         Ok(logs)
     }
 
-    fn add(&mut self, Input { name, bytes }: Input, known: &Known) -> Result<(), String> {
-        let recognise = |head: &str| Log::recognise(head, &known.fields);
-        let mut reader = Reader::new(bytes, &name, known.bad_lines_max, recognise)?;
-        let (mut count, mut span) = (0, (i64::MAX, i64::MIN));
-        while let Some(visit) = reader.next(|entry| visit(entry, self.places.number(entry)))? {
+    fn add(&mut self, Input { name, bytes }: Input, options: &Known) -> Result<(), String> {
+        let recognize = |head: &str| LogFormat::recognize(head, &options.fields);
+        let mut reader = Reader::new(bytes, &name, options.bad_lines_max, recognize)?;
+        let (mut count, mut period) = (0, (i64::MAX, i64::MIN));
+        while let Some(span) =
+            reader.next(|entry| span_at_server(entry, self.destinations.record(entry)))?
+        {
             count += 1;
-            span = (span.0.min(visit.arrived_ns), span.1.max(visit.arrived_ns));
-            self.visits.push(visit)?;
-            if self.places.all.len() > SERVERS_MAX {
-                let such = self.places.numbers.keys().next().map_or("", |name| &**name);
+            period = (period.0.min(span.arrived_ns), period.1.max(span.arrived_ns));
+            self.spans.push(span)?;
+            if self.destinations.all.len() > MAX_SERVERS {
+                let example = self
+                    .destinations
+                    .indices
+                    .keys()
+                    .next()
+                    .map_or("", |name| &**name);
                 return Err(format!(
-                    "{name} names more than {SERVERS_MAX} servers, such as `{such:.60}`; name the right field with \
+                    "{name} names more than {MAX_SERVERS} servers, such as `{example:.60}`; name the right field with \
                      --field server=NAME"
                 ));
             }
         }
         let log = &reader.log;
-        self.spans.extend((count > 0).then_some(span));
+        self.periods.extend((count > 0).then_some(period));
         self.has_servers &= log.has(Part::Server);
         self.resolution_ns = self.resolution_ns.max(log.resolution_ns);
         self.system = if self.system.is_empty() {
@@ -214,12 +241,12 @@ impl Logs {
         } else {
             "start"
         };
-        self.found.push(format!(
+        self.notes.push(format!(
             "{name}: {}, {}, with the time of their {stamp} to {}; {}",
             log.name,
             counted(count, "request"),
             show(log.resolution_ns),
-            log.describe_took()
+            log.describe_response_time_field()
         ));
         let SkippedLines {
             bad_lines,
@@ -227,161 +254,168 @@ impl Logs {
             ..
         } = reader.skipped;
         if bad_lines > 0 {
-            self.open.extend(
-                reader
-                    .skipped
-                    .to_string()
-                    .lines()
-                    .map(|line| line.trim().to_owned()),
-            );
+            self.warnings.extend(reader.skipped.summary());
+            self.warnings.extend(reader.skipped.details());
         }
         if other_lines > 0 {
             let others = counted(other_lines, "line");
-            self.found.push(format!(
+            self.notes.push(format!(
                 "{name}: {others} left out: answered without a server, or about something else than a request"
             ));
         }
         Ok(())
     }
 
-    /// Load balancers that wrote logs at the same time. Other files are earlier parts of their logs.
+    /// Returns the number of load balancers: the largest number of logs that cover the same time.
+    /// Logs that do not overlap are taken as rotated files of one load balancer.
     pub fn balancers(&self) -> usize {
-        let at_once = |(from, to): &(i64, i64)| {
+        let overlapping = |(from, to): &(i64, i64)| {
             let middle = from + (to - from) / 2;
-            self.spans
+            self.periods
                 .iter()
                 .filter(|(from, to)| (*from..=*to).contains(&middle))
                 .count()
         };
-        // Services write logs of their own.
+        // Parallel logs of an application come from its servers, not from load balancers.
         let is_balancer = !self.system.is_empty();
-        self.spans
+        self.periods
             .iter()
-            .map(at_once)
+            .map(overlapping)
             .max()
             .filter(|_| is_balancer)
             .unwrap_or(1)
     }
 
-    /// Shows the requests of the chosen backend in the order in which they reached servers.
-    fn each(&mut self, mut each: impl FnMut(Visit) -> Result<(), String>) -> Result<(), String> {
+    /// Calls `each` with the requests of the selected backend, in the order in which they reached a
+    /// server.
+    fn try_for_each(
+        &mut self,
+        mut each: impl FnMut(Span) -> Result<(), String>,
+    ) -> Result<(), String> {
         let Self {
-            visits,
-            places,
+            spans,
+            destinations,
             has_servers,
             backend,
             ..
         } = self;
-        visits.each(|mut visit| {
-            let place = &places.all[visit.server as usize];
-            if place.backend != *backend {
+        spans.try_for_each(|mut span| {
+            let destination = &destinations.all[span.server as usize];
+            if destination.backend != *backend {
                 return Ok(());
             }
             if !*has_servers {
-                visit.server = 0;
-            } else if !place.is_server {
-                // Who answered without a server was the load balancer.
-                visit.end_ns = visit.start_ns;
+                span.server = 0;
+            } else if !destination.is_server {
+                // The load balancer itself responded, so no server spent time on the request.
+                span.end_ns = span.start_ns;
             }
-            each(visit)
+            each(span)
         })
     }
 
-    /// Works out slots and work.
-    pub fn fleet(mut self, known: Option<Slots>) -> Result<Fleet, String> {
-        let is_ours = |place: &&Place| place.backend == self.backend;
-        let ours = self.places.all.iter().filter(is_ours);
-        let count = ours.clone().map(|place| place.requests).sum::<u64>();
-        let servers = ours
-            .filter(|place| place.is_server && self.has_servers)
+    /// Estimates the concurrency of the servers and the service time of each request.
+    pub fn summarize(mut self, hint: Option<Slots>) -> Result<LogSummary, String> {
+        let is_selected = |destination: &&Destination| destination.backend == self.backend;
+        let selected = self.destinations.all.iter().filter(is_selected);
+        let count = selected
+            .clone()
+            .map(|destination| destination.requests)
+            .sum::<u64>();
+        let servers = selected
+            .filter(|destination| destination.is_server && self.has_servers)
             .count()
             .max(1);
-        // Those of a wrong clock are few, and further from most requests than these are from each other.
-        let few = (STRAYS_MAX * count as f64) as u64;
-        let (mut before, mut from_ns, mut to_ns) = (0, 0, 0);
-        // The visits in a row that took the shortest time tell most of how servers work.
+        // Timestamps from a wrong clock are rare and far from the rest. Find the period that holds
+        // the bulk of the requests, and accept one more such period on either side.
+        let strays = (MAX_STRAY_FRACTION * count as f64) as u64;
+        let (mut seen, mut from_ns, mut to_ns) = (0, 0, 0);
+        // The busiest period has the most queueing, so it reveals the most about the servers.
         let (mut busiest, mut recent) = (Vec::new(), Vec::new());
-        self.each(|visit| {
-            from_ns = if before <= few {
-                visit.start_ns
+        self.try_for_each(|span| {
+            from_ns = if seen <= strays {
+                span.start_ns
             } else {
                 from_ns
             };
-            to_ns = if before < count - few {
-                visit.start_ns
+            to_ns = if seen < count - strays {
+                span.start_ns
             } else {
                 to_ns
             };
-            before += 1;
-            recent.extend(Some(visit).filter(|visit| visit.end_ns > visit.start_ns));
-            if recent.len() == SAMPLE {
-                if busiest.is_empty() || span_ns(&recent) < span_ns(&busiest) {
+            seen += 1;
+            recent.extend(Some(span).filter(|span| span.end_ns > span.start_ns));
+            if recent.len() == SAMPLE_SIZE {
+                if busiest.is_empty() || duration_ns(&recent) < duration_ns(&busiest) {
                     std::mem::swap(&mut recent, &mut busiest);
                 }
                 recent.clear();
             }
             Ok(())
         })?;
-        let most_ns = to_ns - from_ns;
-        if most_ns == 0 {
+        let bulk_ns = to_ns - from_ns;
+        if bulk_ns == 0 {
             return Err(format!(
                 "{}: all requests arrive at once: take a longer part",
                 self.name
             ));
         }
-        let valid_ns = from_ns.saturating_sub(most_ns)..=to_ns.saturating_add(most_ns);
-        let slots = if let Some(Slots::Number(slots)) = known {
+        let valid_ns = from_ns.saturating_sub(bulk_ns)..=to_ns.saturating_add(bulk_ns);
+        let slots = if let Some(Slots::Number(slots)) = hint {
             Some(slots)
         } else {
             None
         };
-        let visits = if busiest.is_empty() { recent } else { busiest };
-        let mut found = work::find(visits, self.resolution_ns, slots);
-        // `access` for `logs/access.log.1.gz`.
+        let spans = if busiest.is_empty() { recent } else { busiest };
+        let mut estimate = service_time::estimate_concurrency(spans, self.resolution_ns, slots);
+        // The base name of `logs/access.log.1.gz` is `access`.
         let name = self.name.rsplit(['/', '\\']).next().unwrap_or_default();
         let name = name
             .split('.')
             .find(|part| !part.is_empty())
             .unwrap_or_default();
-        let mut requests = Requests::of(usable_name(name));
-        let (mut work, mut done) = (Servers::new(found.model), Vec::new());
-        self.each(|visit| {
-            if valid_ns.contains(&visit.start_ns) {
-                work.visit(visit, &mut done);
+        let mut requests = Requests::new(sanitize_name(name));
+        let (mut solver, mut done) = (ServiceTimeSolver::new(estimate.model), Vec::new());
+        self.try_for_each(|span| {
+            if valid_ns.contains(&span.start_ns) {
+                solver.add(span, &mut done);
             }
             done.drain(..)
                 .try_for_each(|request| requests.add(&request))
         })?;
-        work.end(&mut done);
+        solver.finish(&mut done);
         done.iter().try_for_each(|request| requests.add(request))?;
         if requests.count < count {
             let strays = counted(count - requests.count, "request");
-            self.open.push(format!(
+            self.warnings.push(format!(
                 "{strays} far from all others left out: was a clock wrong?"
             ));
         }
         let mut speed = 1.0;
-        if let (Some(Slots::Busy(busy)), Some(inside)) = (known, requests.inside()) {
-            let slots = inside / servers as f64 / busy;
-            if slots < SLOTS_LEAST {
-                return Err(format!("--slots {:.0}%: {ELSE_BUSY}", 100.0 * busy));
+        if let (Some(Slots::Busy(busy)), Some(in_service)) = (hint, requests.mean_in_service()) {
+            let slots = in_service / servers as f64 / busy;
+            if slots < MIN_SLOTS {
+                return Err(format!(
+                    "--slots {:.0}%: {BACKGROUND_LOAD_HINT}",
+                    100.0 * busy
+                ));
             }
-            // Slots that nobody waited for follow from how busy servers are.
-            if !found.is_known {
-                ((found.model.slots, speed), found.is_known) = (whole(slots), true);
-            } else if found.model.slots != whole(slots).0 {
-                self.open.push(format!(
-                    "{CAPACITY} = {}: requests waited for these slots; servers that are {:.0} % busy would have {slots:.1}",
-                    found.model.slots,
+            // If no request had to wait, only the utilization reveals the concurrency.
+            if !estimate.is_known {
+                ((estimate.model.slots, speed), estimate.is_known) = (round_slots(slots), true);
+            } else if estimate.model.slots != round_slots(slots).0 {
+                self.warnings.push(format!(
+                    "{CAPACITY_KEY} = {}: requests waited for these slots; servers that are {:.0} % busy would have {slots:.1}",
+                    estimate.model.slots,
                     100.0 * busy
                 ));
             }
         }
-        Ok(Fleet {
+        Ok(LogSummary {
             logs: self,
             requests,
             servers,
-            found,
+            estimate,
             speed,
         })
     }

@@ -1,4 +1,4 @@
-//! Figures of many requests: metrics of Prometheus, and reports of load tests.
+//! Imports aggregate measurements: Prometheus metrics and the reports of load testing tools.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -14,55 +14,60 @@ use toml::Table;
 
 use crate::trace::log::{field_text, split, unit};
 use crate::{
-    BUSY, CAPACITY, ELSE_BUSY, HOW_BUSY, Imported, Known, Rate, SLOTS_LEAST, Slots, is_usual, whole,
+    Assumption, BACKGROUND_LOAD_HINT, CAPACITY_KEY, DEFAULT_UTILIZATION, Diagnostic, Imported,
+    Known, MIN_SLOTS, Rate, Slots, UTILIZATION_HINT, is_default_speed, round_slots,
 };
 
-pub(crate) static PROGRAMS: LazyLock<Vec<Exporter>> =
+pub(crate) static EXPORTERS: LazyLock<Vec<Exporter>> =
     LazyLock::new(|| built_in(include_str!("metrics.toml"), "program"));
 
-/// Words for a rate and for a mean time in reports of load tests: wrk, hey, ab, Vegeta, k6, Locust.
-const RATES: &str = "requests/sec|requests per second|rate|requests/s|http_reqs";
-const MEANS: &str = "average|latency|mean|avg|average response time|time per request";
-/// Texts that only such reports have.
-const REPORTS: &str =
+/// Names of the request rate in the text reports of wrk, hey, ab, Vegeta, k6 and Locust.
+const RATE_NAMES: &str = "requests/sec|requests per second|rate|requests/s|http_reqs";
+/// Names of the mean response time in text reports.
+const MEAN_NAMES: &str = "average|latency|mean|avg|average response time|time per request";
+/// Strings that identify a file as the text report of a load test.
+const REPORT_MARKERS: &str =
     "Requests/sec:|Requests per second:|Latencies  |http_req_duration.|Median Response Time";
-/// Percentiles of a log-normal distribution, and the highest that each can be, as a multiple of its mean.
+/// Percentiles, each with the highest ratio to the mean that a log-normal distribution can reach.
 const LOGNORMAL: [(u32, f64); 3] = [(99, 14.9), (95, 3.86), (90, 2.27)];
 
-/// What the figures of a fleet say.
+/// The measurements from all metrics files and load test reports of an import.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Requests a second of all series together, by the time of Prometheus [s].
+    /// The total requests per second of all series, by Prometheus timestamp in seconds.
     rates: BTreeMap<u64, f64>,
-    /// The most, if that was asked for.
+    /// The peak requests per second, or 0 if it was not queried.
     peak: f64,
-    /// By the names of their metrics.
+    /// Response time distributions by metric name.
     times: BTreeMap<String, Times>,
-    /// Shares of the time.
+    /// Utilization samples, from 0 to 1.
     busy: Vec<f64>,
-    /// Its name in a configuration; empty: unknown.
+    /// The name of the backend in the configuration. Empty if it is unknown.
     pub fleet: String,
-    open: Vec<String>,
+    warnings: Vec<Diagnostic>,
 }
 
+/// What one metric says about response times.
 #[derive(Debug, Default)]
 struct Times {
-    /// Requests up to a time [ns].
+    /// A cumulative histogram: the number of requests that took at most each duration.
     buckets: BTreeMap<Nanos, f64>,
-    /// Sum [ns] and number of the times.
+    /// The sum of `count` response times.
     sum_ns: f64,
     count: f64,
-    /// Times [ns] by share of the requests, in millionths.
+    /// Response times in nanoseconds, by quantile in millionths.
     quantiles: BTreeMap<u32, f64>,
 }
 
-/// How much longer a request takes because it waits for a slot, as a share of its work (Sakasegawa 1977).
-fn waits(slots: f64, busy: f64) -> f64 {
+/// Returns the mean queueing delay as a multiple of the service time, by the approximation for
+/// M/M/c queues in Sakasegawa (1977).
+fn relative_wait(slots: f64, busy: f64) -> f64 {
     busy.powi(((2.0 * (slots + 1.0)).sqrt() - 1.0).round() as i32)
         / (slots * (1.0 - busy).max(0.01))
 }
 
-/// A program that exports Prometheus metrics: an entry of `metrics.toml`, which describes the fields.
+/// A program that exports Prometheus metrics: an entry of `metrics.toml`, which describes the
+/// fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Exporter {
@@ -82,15 +87,15 @@ struct ReportFormat {
     percentiles: BTreeMap<String, String>,
 }
 
-/// The names of the programs whose Prometheus metrics lbsim can query.
+/// Returns the names of the programs whose Prometheus metrics lbsim can query.
 pub fn programs() -> Vec<&'static str> {
-    PROGRAMS
+    EXPORTERS
         .iter()
         .map(|program| program.name.as_str())
         .collect()
 }
 
-/// The unit of the values of a metric [ns].
+/// Returns the time unit of a metric, which its name implies.
 pub(crate) fn unit_ns(metric: &str) -> Nanos {
     let is_ms = ["milliseconds", "_ms", "_rq_time"]
         .iter()
@@ -102,59 +107,61 @@ pub(crate) fn unit_ns(metric: &str) -> Nanos {
     }
 }
 
-/// A series as Prometheus names it, and its values.
+/// A Prometheus time series.
 struct Series<'t> {
     name: &'t str,
+    /// The upper bound of a histogram bucket.
     le: Option<&'t str>,
     quantile: Option<&'t str>,
-    /// Each with its time [s].
+    /// Pairs of a timestamp in seconds and a value.
     values: Vec<(u64, f64)>,
 }
 
-/// Adds metrics or a report to `found`; `None` if the text is neither.
-pub fn read(name: &str, text: &str, found: &mut Metrics) -> Option<Result<(), String>> {
+/// Adds Prometheus metrics or a load test report to `metrics`. Returns `None` if `text` is neither.
+pub fn read(name: &str, text: &str, metrics: &mut Metrics) -> Option<Result<(), String>> {
     let start = text.trim_start();
-    let is_answer = ["\"metric\"", "\"resultType\"", "\"errorType\""]
+    let is_api_response = ["\"metric\"", "\"resultType\"", "\"errorType\""]
         .iter()
         .any(|key| text.contains(key));
-    if start.starts_with(['{', '[']) && is_answer && !text.contains("\"Point\"") {
-        let answer: Value = serde_json::from_str(text).ok()?;
-        if let Some(error) = answer["error"].as_str() {
+    if start.starts_with(['{', '[']) && is_api_response && !text.contains("\"Point\"") {
+        let response: Value = serde_json::from_str(text).ok()?;
+        if let Some(error) = response["error"].as_str() {
             return Some(Err(format!("Prometheus answers: {error}")));
         }
-        let result = answer
+        let result = response
             .pointer("/data/result")
-            .unwrap_or(&answer)
+            .unwrap_or(&response)
             .as_array()?;
         if result.is_empty() {
             let help = "Prometheus has no such series: are the labels in the query right?";
-            found.open.push(format!("{name}: {help}"));
+            metrics.warnings.push(format!("{name}: {help}").into());
             return Some(Ok(()));
         }
         for series in result {
-            found.add_answer(series);
+            metrics.add_api_series(series);
         }
     } else if start.starts_with("# TYPE ") || start.starts_with("# HELP ") {
         text.lines()
-            .filter_map(series)
-            .for_each(|series| found.add(&series));
+            .filter_map(parse_series)
+            .for_each(|series| metrics.add(&series));
     } else {
         let report = start
             .starts_with(['{', '['])
             .then(|| serde_json::from_str(text).ok());
         if !report
             .flatten()
-            .is_some_and(|report| found.add_json_report(&report))
+            .is_some_and(|report| metrics.add_json_report(&report))
         {
-            REPORTS.split('|').find(|mark| text.contains(mark))?;
-            found.add_report(text);
+            REPORT_MARKERS.split('|').find(|mark| text.contains(mark))?;
+            metrics.add_report(text);
         }
         let help = "this is the rate of a load test; write that of your users";
-        found.open.push(format!("workload.arrivals: {help}"));
+        let warning = Diagnostic::from(format!("workload.arrivals: {help}"));
+        metrics.warnings.push(warning.about(["workload.arrivals"]));
     }
-    let is_empty = found.rates.is_empty() && found.times().is_none() && found.busy.is_empty();
+    let is_empty = metrics.rates.is_empty() && metrics.times().is_none() && metrics.busy.is_empty();
     let help = "these figures have no rate, no times and no share: `lbsim import --queries istio` has queries that do";
-    let is_idle = found.rates.values().all(|rate| *rate == 0.0) && !found.rates.is_empty();
+    let is_idle = metrics.rates.values().all(|rate| *rate == 0.0) && !metrics.rates.is_empty();
     let idle = "nobody asked at that time: 0 requests/s; choose another";
     Some(match (is_empty, is_idle) {
         (true, _) => Err(help.to_owned()),
@@ -163,8 +170,8 @@ pub fn read(name: &str, text: &str, found: &mut Metrics) -> Option<Result<(), St
     })
 }
 
-/// A line of the text format: `name{le="0.1",code="200"} 12`.
-fn series(line: &str) -> Option<Series<'_>> {
+/// Parses a line of the Prometheus text format, such as `name{le="0.1",code="200"} 12`.
+fn parse_series(line: &str) -> Option<Series<'_>> {
     let line = line
         .split(" # ")
         .next()
@@ -184,8 +191,9 @@ fn series(line: &str) -> Option<Series<'_>> {
     })
 }
 
-/// Names and values in a line of a report: `avg=60ms`, `[mean, 99] 60ms, 400ms`, or words before a number.
-fn said(line: &str) -> Vec<(String, String)> {
+/// Returns the names and values in a line of a text report. The forms are `avg=60ms`, `[mean, 99]
+/// 60ms, 400ms`, and words followed by a number.
+fn report_values(line: &str) -> Vec<(String, String)> {
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let words: Vec<&str> = line.split_whitespace().collect();
     let mut pairs: Vec<_> = words
@@ -212,17 +220,17 @@ fn said(line: &str) -> Vec<(String, String)> {
 }
 
 impl Metrics {
-    /// A series in an answer of the HTTP API.
-    fn add_answer(&mut self, answer: &Value) {
-        let label = |name: &str| answer["metric"][name].as_str();
+    /// Adds one series from a response of the Prometheus HTTP API.
+    fn add_api_series(&mut self, series: &Value) {
+        let label = |name: &str| series["metric"][name].as_str();
         let number = |value: &Value| value.as_str()?.parse::<f64>().ok();
         let name = label("lbsim").or(label("__name__")).unwrap_or("rate");
         self.fleet = label("lbsim_fleet").map_or(take(&mut self.fleet), str::to_owned);
-        let pairs = answer["values"]
+        let pairs = series["values"]
             .as_array()
             .into_iter()
             .flatten()
-            .chain([&answer["value"]]);
+            .chain([&series["value"]]);
         let (le, quantile) = (label("le"), label("quantile"));
         let at = |pair: &Value| pair[0].as_f64().map(|at_s| at_s as u64);
         let values = pairs
@@ -234,12 +242,12 @@ impl Metrics {
             quantile,
             values,
         });
-        let native = answer["histograms"].as_array().and_then(|all| all.last());
-        let native = &native.unwrap_or(&answer["histogram"])[1];
-        let mut up_to = 0.0;
+        let native = series["histograms"].as_array().and_then(|all| all.last());
+        let native = &native.unwrap_or(&series["histogram"])[1];
+        let mut cumulative = 0.0;
         for bucket in native["buckets"].as_array().into_iter().flatten() {
-            up_to += number(&bucket[3]).unwrap_or(0.0);
-            let values = vec![(0, up_to)];
+            cumulative += number(&bucket[3]).unwrap_or(0.0);
+            let values = vec![(0, cumulative)];
             self.add(&Series {
                 name,
                 le: bucket[2].as_str(),
@@ -262,7 +270,7 @@ impl Metrics {
         }
     }
 
-    /// Takes a series for what its name says.
+    /// Adds a series as a rate, a utilization or response times, depending on its name.
     fn add(
         &mut self,
         Series {
@@ -308,7 +316,8 @@ impl Metrics {
         }
     }
 
-    /// The times of requests, and their mean [ns]: a program has others too, such as those of its garbage collector.
+    /// Returns the metric that most likely holds response times, and its mean in nanoseconds. A
+    /// program exports other durations too, such as garbage collection pauses.
     fn times(&self) -> Option<(&Times, f64)> {
         let rank = |(name, (times, _)): &(&String, (&Times, f64))| {
             let is_likely = ["request", "response"]
@@ -316,7 +325,7 @@ impl Metrics {
                 .any(|word| name.contains(word));
             // The queries of `queries.toml` name their result after its unit.
             let is_known = ["s", "ms"].contains(&name.as_str())
-                || PROGRAMS.iter().any(|exporter| exporter.latency == **name);
+                || EXPORTERS.iter().any(|exporter| exporter.latency == **name);
             (is_known, is_likely, times.count as u64)
         };
         let all = self.times.iter();
@@ -324,13 +333,13 @@ impl Metrics {
         with_mean.max_by_key(rank).map(|(_, times)| times)
     }
 
-    /// Requests a second: now, and the most.
+    /// Returns the latest and the peak request rate, in requests per second.
     pub fn rate(&self) -> Option<(f64, f64)> {
         let (_, &last) = self.rates.last_key_value()?;
         Some((last, self.rates.values().copied().fold(self.peak, f64::max)))
     }
 
-    /// Whether it is a report that `reports.toml` knows.
+    /// Adds a JSON report. Returns false if it matches no format in `reports.toml`.
     fn add_json_report(&mut self, report: &Value) -> bool {
         let number = |path: &str| field_text(report, path)?.parse::<f64>().ok();
         let formats: Vec<ReportFormat> = built_in(include_str!("reports.toml"), "report");
@@ -354,27 +363,29 @@ impl Metrics {
         true
     }
 
-    /// Reports are words, each with a number.
+    /// Adds a text report.
     fn add_report(&mut self, text: &str) {
         let is_k6 = text.contains("http_req_duration.");
-        // k6 has more times, such as those of connections.
-        let of_k6 = ["http_req_duration.", "http_reqs"];
-        let is_said = |line: &&str| !is_k6 || of_k6.iter().any(|start| line.starts_with(start));
-        let lines: Vec<&str> = text.lines().map(str::trim).filter(is_said).collect();
-        for (name, value) in lines.iter().flat_map(|line| said(line)) {
-            self.say(&name, &value);
+        // k6 also reports other durations, such as the time to connect.
+        let k6_metrics = ["http_req_duration.", "http_reqs"];
+        let is_relevant =
+            |line: &&str| !is_k6 || k6_metrics.iter().any(|start| line.starts_with(start));
+        let lines: Vec<&str> = text.lines().map(str::trim).filter(is_relevant).collect();
+        for (name, value) in lines.iter().flat_map(|line| report_values(line)) {
+            self.add_report_value(&name, &value);
         }
-        // Locust writes a table, whose last row is the sum.
+        // Locust writes a CSV table whose last row is the total.
         if let [names, .., sum] = &lines[..] {
             let columns = split::table(names, b',')
                 .into_iter()
                 .zip(split::table(sum, b','));
-            columns.for_each(|(name, value)| self.say(name, value));
+            columns.for_each(|(name, value)| self.add_report_value(name, value));
         }
     }
 
-    /// What a report says first counts. Times without a unit are milliseconds.
-    fn say(&mut self, name: &str, value: &str) {
+    /// Adds a named value of a text report. The first value for each name wins. Times without a
+    /// unit are in milliseconds.
+    fn add_report_value(&mut self, name: &str, value: &str) {
         let name = name
             .trim_end_matches(" in")
             .trim_end_matches([':', '.'])
@@ -388,11 +399,11 @@ impl Metrics {
         let share = name.trim_matches(['p', '(', ')', '%']).parse::<f64>().ok();
         let times = self.times.entry("report".to_owned()).or_default();
         match (share, time_ns) {
-            _ if is_in(RATES) => {
+            _ if is_in(RATE_NAMES) => {
                 let rate = number.filter(|_| self.rates.is_empty());
                 self.rates.extend(rate.map(|rate| (0, rate)));
             }
-            (None, Some(ns)) if is_in(MEANS) && times.count < 1.0 => {
+            (None, Some(ns)) if is_in(MEAN_NAMES) && times.count < 1.0 => {
                 (times.sum_ns, times.count) = (ns, 1.0);
             }
             (Some(share @ 1.0..100.0), Some(ns)) => {
@@ -405,37 +416,39 @@ impl Metrics {
         }
     }
 
-    /// What these figures say of a fleet with so many servers. `target`: how busy an autoscaler keeps them.
-    pub fn imported(&self, servers: i64, known: &Known, target: Option<Slots>) -> Imported {
-        let (mut settings, mut found, mut open) = (Table::new(), Vec::new(), self.open.clone());
-        let mut guessed = Vec::new();
+    /// Builds the measured part of a scenario with `servers` servers. `target` is the target
+    /// utilization of an autoscaler, if there is one.
+    pub fn to_scenario(&self, servers: i64, options: &Known, target: Option<Slots>) -> Imported {
+        let (mut settings, mut notes) = (Table::new(), Vec::new());
+        let (mut warnings, mut assumptions) = (self.warnings.clone(), Vec::new());
         let mut server = Table::from_iter([("count".to_owned(), servers.into())]);
-        if let Some((rate, most)) = self.rate() {
+        if let Some((rate, peak)) = self.rate() {
             let rounded = (rate * 100.0).round() / 100.0;
             set(
                 &mut settings,
                 "workload.arrivals.poisson.rate",
                 &format!("\"{rounded}/s\""),
             );
-            let more = 100.0 * (most / rate - 1.0);
-            found.push(format!(
-                "{rate:.0} requests/s, {most:.0} at most (+{more:.0} %)"
+            let more = 100.0 * (peak / rate - 1.0);
+            notes.push(format!(
+                "{rate:.0} requests/s, {peak:.0} at most (+{more:.0} %)"
             ));
         }
         let times = self.times();
         if let Some((times, mean_ns)) = times {
             let time = |ns: f64| format!("\"{}us\"", (ns / 1e3).round().max(1.0));
-            let known = LOGNORMAL.iter().filter_map(|(percent, most)| {
+            let percentiles = LOGNORMAL.iter().filter_map(|(percent, max_ratio)| {
                 Some((
                     percent,
-                    *most,
+                    *max_ratio,
                     times.quantile_ns(f64::from(*percent) / 100.0)?,
                 ))
             });
-            let known: Vec<_> = known.collect();
-            let fits = |(_, most, ns): &&(_, f64, f64)| (1.01..*most).contains(&(ns / mean_ns));
+            let percentiles: Vec<_> = percentiles.collect();
+            let fits =
+                |(_, max_ratio, ns): &&(_, f64, f64)| (1.01..*max_ratio).contains(&(ns / mean_ns));
             let p50 = times.quantile_ns(0.5);
-            let service = match (known.iter().find(fits), p50, known.first()) {
+            let service = match (percentiles.iter().find(fits), p50, percentiles.first()) {
                 (Some((percent, _, ns)), ..) => {
                     format!(
                         "quantiles = {{ mean = {}, p{percent} = {} }}",
@@ -453,71 +466,79 @@ impl Metrics {
                 _ => format!("exponential.mean = {}", time(mean_ns)),
             };
             set(&mut server, "service", &format!("{{ {service} }}"));
-            let highest = known
+            let highest = percentiles
                 .first()
                 .map(|(percent, _, ns)| format!(", p{percent} {}", rounded(*ns)));
             let highest = highest.unwrap_or_default();
-            found.push(format!(
+            notes.push(format!(
                 "response times: mean {}{highest}",
                 rounded(mean_ns)
             ));
         }
-        let rate = self.rate().map(|(rate, _)| Rate(rate)).or(known.rate);
+        let rate = self.rate().map(|(rate, _)| Rate(rate)).or(options.rate);
         if let (Some(Rate(rate)), Some((_, mean_ns))) = (rate, times) {
-            let inside = rate * mean_ns / 1e9 / servers as f64;
+            let in_flight = rate * mean_ns / 1e9 / servers as f64;
             let busy = self.busy.iter().sum::<f64>() / self.busy.len() as f64;
-            let stated = known.slots.or((busy > 0.0).then_some(Slots::Busy(busy)));
-            let (slots, speed) = match stated.or(target).unwrap_or(Slots::Busy(BUSY)) {
+            let stated = options.slots.or((busy > 0.0).then_some(Slots::Busy(busy)));
+            let (slots, speed) = match stated
+                .or(target)
+                .unwrap_or(Slots::Busy(DEFAULT_UTILIZATION))
+            {
                 Slots::Number(slots) => (slots, 1.0),
                 Slots::Busy(busy) => {
-                    let (percent, slots) = ((100.0 * busy).round(), inside / busy);
-                    found.push(format!("a server that is {percent} % busy with {inside:.2} requests inside has {slots:.1} slots"));
+                    let (percent, slots) = ((100.0 * busy).round(), in_flight / busy);
+                    notes.push(format!("a server that is {percent} % busy with {in_flight:.2} requests inside has {slots:.1} slots"));
                     if stated.is_none() {
-                        guessed.push((CAPACITY, format!("{HOW_BUSY}; {percent} % is a guess")));
-                    } else if slots < SLOTS_LEAST {
-                        guessed.push((CAPACITY, ELSE_BUSY.to_owned()));
+                        assumptions.push(Assumption::new(
+                            CAPACITY_KEY,
+                            format!("{UTILIZATION_HINT}; {percent} % is a guess"),
+                        ));
+                    } else if slots < MIN_SLOTS {
+                        assumptions.push(Assumption::new(CAPACITY_KEY, BACKGROUND_LOAD_HINT));
                     }
-                    if slots < SLOTS_LEAST {
+                    if slots < MIN_SLOTS {
                         (1, 1.0)
                     } else {
-                        whole(slots)
+                        round_slots(slots)
                     }
                 }
             };
             server.insert("capacity".to_owned(), i64::from(slots).into());
-            if !is_usual(speed) {
+            if !is_default_speed(speed) {
                 server.insert("speed".to_owned(), speed.into());
-                found.push(format!(
+                notes.push(format!(
                     "slots are whole: {slots} are as busy at speed {speed}"
                 ));
             }
-            let busy = (inside / f64::from(slots) / speed).min(0.99);
-            let waits = 100.0 * waits(slots.into(), busy);
+            let busy = (in_flight / f64::from(slots) / speed).min(0.99);
+            let waits = 100.0 * relative_wait(slots.into(), busy);
             if waits > 5.0 {
-                open.push(format!(
+                let warning = format!(
                     "servers.N.service: the times include waits in queues, some {waits:.0} % at this load; a quiet hour has fewer"
-                ));
+                );
+                warnings.push(Diagnostic::from(warning).about(["servers.N.service"]));
             }
         }
         settings.insert("servers".to_owned(), vec![toml::Value::from(server)].into());
         Imported {
             settings,
-            found,
-            open,
-            guessed,
+            found: notes.into_iter().map(Into::into).collect(),
+            open: warnings,
+            guessed: assumptions,
             fitted: None,
         }
     }
 }
 
 impl Times {
-    /// Without a sum, the middle of each bucket.
+    /// Returns the mean. If the metric has no sum, each request counts as the midpoint of its
+    /// bucket.
     fn mean_ns(&self) -> Option<f64> {
         let (mut before, mut from, mut sum) = (0.0, 0, 0.0);
-        for (&to, &up_to) in &self.buckets {
+        for (&to, &cumulative) in &self.buckets {
             let to = if to == Nanos::MAX { from } else { to };
-            sum += (up_to - before) * from.midpoint(to) as f64;
-            (before, from) = (up_to, to);
+            sum += (cumulative - before) * from.midpoint(to) as f64;
+            (before, from) = (cumulative, to);
         }
         let (sum, count) = if self.count > 0.0 {
             (self.sum_ns, self.count)
@@ -527,16 +548,17 @@ impl Times {
         (count > 0.0).then_some(sum / count)
     }
 
+    /// Returns the reported quantile `share`, or else interpolates it within its histogram bucket.
     fn quantile_ns(&self, share: f64) -> Option<f64> {
         let rank = share * self.buckets.values().last().copied().unwrap_or(0.0);
         let above = self
             .buckets
             .iter()
-            .find(|(_, up_to)| **up_to >= rank && rank > 0.0);
-        let inside = above.map(|(&to, &up_to)| {
+            .find(|(_, cumulative)| **cumulative >= rank && rank > 0.0);
+        let inside = above.map(|(&to, &cumulative)| {
             let (&from, &before) = self.buckets.range(..to).next_back().unwrap_or((&0, &0.0));
             let to = if to == Nanos::MAX { from } else { to };
-            from as f64 + (to - from) as f64 * (rank - before) / (up_to - before)
+            from as f64 + (to - from) as f64 * (rank - before) / (cumulative - before)
         });
         self.quantiles
             .get(&((share * 1e6).round() as u32))

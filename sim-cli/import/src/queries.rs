@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 use sim_core::base::time::SECOND;
 
-use crate::metrics::{Exporter, PROGRAMS, programs, unit_ns};
+use crate::metrics::{EXPORTERS, Exporter, programs, unit_ns};
 
 /// The name that stands for the user's Deployment in `metrics.toml` and in the printed script.
 const EXAMPLE_DEPLOYMENT: &str = "web";
@@ -61,7 +61,7 @@ pub fn queries_by_exporter(
     deployment: &str,
     namespace: Option<&str>,
 ) -> impl Iterator<Item = Vec<PrometheusQuery>> {
-    PROGRAMS
+    EXPORTERS
         .iter()
         .map(move |exporter| prometheus_queries(exporter, deployment, namespace))
 }
@@ -111,7 +111,7 @@ fn prometheus_queries(
 /// # Errors
 /// The exporter is unknown. The message lists the known ones.
 pub fn queries(exporter: &str) -> Result<String, String> {
-    let exporter = PROGRAMS.iter().find(|known| known.name == exporter);
+    let exporter = EXPORTERS.iter().find(|known| known.name == exporter);
     let exporter = exporter.ok_or_else(|| format!("write one of {}", programs().join(", ")))?;
     // `queries.sh` holds the instructions for the user and defines the shell function `ask`.
     let mut script = include_str!("queries.sh").to_owned();

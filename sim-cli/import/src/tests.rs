@@ -1,4 +1,4 @@
-//! Fleets whose work is known.
+//! Tests of service time inference and of whole imports. Most cases are in `tests.toml`.
 
 use proptest::prelude::*;
 use sim_core::base::time::{MILLISECOND, Nanos};
@@ -6,11 +6,12 @@ use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, Simulation};
 
 use super::logs::Logs;
-use super::work::{Model, Visit, Work, all_work, find};
+use super::service_time::{ServerModel, ServiceTime, Span, estimate_concurrency, service_times};
 use super::*;
 
-/// Some 30 000 visits to three servers that are busy `load` of the time, and the work of all of them [ns].
-fn visits(model: Model, load: f64) -> (Vec<Visit>, f64) {
+/// Simulates about 30,000 requests to three servers at utilization `load`. Returns their spans and
+/// the total service time in nanoseconds.
+fn simulate_spans(model: ServerModel, load: f64) -> (Vec<Span>, f64) {
     let discipline = if model.is_shared {
         "processor_sharing"
     } else {
@@ -30,27 +31,27 @@ fn visits(model: Model, load: f64) -> (Vec<Visit>, f64) {
         ..Options::default()
     };
     let mut simulation = Simulation::new(&scenario, 0, 0, options).expect("no trace");
-    let (mut visits, mut goes_on) = (Vec::new(), true);
-    while goes_on {
-        goes_on = simulation.advance().expect("no trace");
-        visits.extend(simulation.take_log().into_iter().filter_map(|request| {
+    let (mut spans, mut is_running) = (Vec::new(), true);
+    while is_running {
+        is_running = simulation.advance().expect("no trace");
+        spans.extend(simulation.take_log().into_iter().filter_map(|request| {
             let (sent_ns, server) = request.sent?;
             let [start_ns, end_ns] = [sent_ns + 100_000, request.end_ns - 100_000];
             let [start_ns, end_ns] = [start_ns, end_ns].map(Nanos::cast_signed);
-            Some(Visit {
+            Some(Span {
                 start_ns,
                 end_ns,
                 server,
-                ..Visit::default()
+                ..Span::default()
             })
         }));
     }
-    (visits, simulation.finish().service_sum_ns as f64)
+    (spans, simulation.finish().service_sum_ns as f64)
 }
 
-/// How servers work and what they did is found again, from times to the millisecond.
+/// The server model and the total service time are recovered from millisecond timestamps.
 #[test]
-fn work_is_found_in_response_times() {
+fn model_and_service_times_are_recovered_from_response_times() {
     for (is_shared, slots, load) in [
         (false, 1, 0.6),
         (false, 4, 0.85),
@@ -59,86 +60,115 @@ fn work_is_found_in_response_times() {
         (true, 2, 0.85),
         (true, 8, 0.85),
     ] {
-        let model = Model { slots, is_shared };
-        let (exact, expected) = visits(model, load);
+        let model = ServerModel { slots, is_shared };
+        let (exact, expected) = simulate_spans(model, load);
         let to_ms = |ns: i64| ns - ns % MILLISECOND.cast_signed();
-        let rounded = |visit: &Visit| Visit {
-            start_ns: to_ms(visit.start_ns),
-            end_ns: to_ms(visit.end_ns),
-            ..*visit
+        let rounded = |span: &Span| Span {
+            start_ns: to_ms(span.start_ns),
+            end_ns: to_ms(span.end_ns),
+            ..*span
         };
-        let mut rounded: Vec<Visit> = exact.iter().map(rounded).collect();
+        let mut rounded: Vec<Span> = exact.iter().map(rounded).collect();
         rounded.sort_unstable();
-        let found = find(rounded.clone(), MILLISECOND, None);
+        let estimate = estimate_concurrency(rounded.clone(), MILLISECOND, None);
         assert_eq!(
-            (found.model, found.is_known),
+            (estimate.model, estimate.is_known),
             (model, true),
-            "{load}: {found:?}"
+            "{load}: {estimate:?}"
         );
-        let work = all_work(&rounded, model);
-        let sum: f64 = work.iter().map(|work| work.took_ns as f64).sum();
+        let times = service_times(&rounded, model);
+        let sum: f64 = times.iter().map(|time| time.service_ns as f64).sum();
         assert!(
             (sum / expected - 1.0).abs() < 0.016,
             "{model:?}, {load}: {sum} {expected}"
         );
-        let check = found.self_check.expect("many waited");
+        let check = estimate.self_check.expect("many waited");
         assert!((check - 1.0).abs() < 0.1, "{model:?}, {load}: {check}");
 
-        let stated = find(exact.clone(), 1, Some(slots));
+        let stated = estimate_concurrency(exact.clone(), 1, Some(slots));
         assert_eq!(stated.model, model, "{load}: {stated:?}");
-        // A limit of the load balancer may be above what servers do at once.
+        // A connection limit of the load balancer can exceed the real concurrency.
         if !is_shared && load > 0.8 {
-            let wrong = find(exact.clone(), 1, Some(2 * slots));
+            let wrong = estimate_concurrency(exact.clone(), 1, Some(2 * slots));
             assert_eq!(wrong.likely_slots, Some(slots), "{wrong:?}");
         }
     }
 }
 
-/// In a quiet fleet nobody waits, and response times are work.
+/// At low utilization no request waits, so each response time is the service time.
 #[test]
-fn slots_that_nobody_waited_for_are_unknown() {
-    let (mut visits, _) = visits(
-        Model {
+fn concurrency_is_unknown_without_queueing() {
+    let (mut spans, _) = simulate_spans(
+        ServerModel {
             slots: 16,
             is_shared: false,
         },
         0.2,
     );
-    visits.sort_unstable();
-    let found = find(visits.clone(), 1, None);
+    spans.sort_unstable();
+    let estimate = estimate_concurrency(spans.clone(), 1, None);
     assert!(
-        !found.is_known && !found.model.is_shared && found.model.slots < 16,
-        "{found:?}"
+        !estimate.is_known && !estimate.model.is_shared && estimate.model.slots < 16,
+        "{estimate:?}"
     );
-    let work = all_work(
-        &visits,
-        Model {
+    let times = service_times(
+        &spans,
+        ServerModel {
             slots: 16,
             is_shared: false,
         },
     );
-    assert!(work.iter().all(|Work { visit, took_ns, .. }| {
-        took_ns.abs_diff(visit.end_ns.abs_diff(visit.start_ns)) < 3
-    }));
-    // Requests of nearly the same length hardly overtake each other, though all are worked on at once.
+    assert!(times.iter().all(
+        |ServiceTime {
+             span, service_ns, ..
+         }| { service_ns.abs_diff(span.end_ns.abs_diff(span.start_ns)) < 3 }
+    ));
+    // Requests of similar length rarely overtake each other, even if all run concurrently.
     let even = |i: i64| {
         let (start_ns, more_ns) = (5 * i * 1_000_000, i * 7_919 % 20 * 1_000_000);
-        Visit {
+        Span {
             start_ns,
             end_ns: start_ns + 95_000_000 + more_ns,
-            ..Visit::default()
+            ..Span::default()
         }
     };
-    let found = find((0..20_000).map(even).collect(), 1, None);
-    assert!(!found.is_known && found.model.slots >= 19, "{found:?}");
+    let estimate = estimate_concurrency((0..20_000).map(even).collect(), 1, None);
+    assert!(
+        !estimate.is_known && estimate.model.slots >= 19,
+        "{estimate:?}"
+    );
 }
 
-/// More rows than stay in memory.
+/// One request in 10,000 may have a wrong timestamp without changing the estimate.
 #[test]
-fn rows_are_sorted_through_files() {
+fn rare_out_of_order_requests_do_not_raise_the_concurrency() {
+    // A server with one slot gets a pair of requests every 10 ms, 1 ms apart. Each takes 2 ms, so
+    // the second one waits. In the first `reordered` pairs, it appears to finish first.
+    let estimate = |reordered: i64| {
+        let pair = |i: i64| {
+            let second_end_ms = if i < reordered { 2 } else { 5 };
+            [(0, 3), (1, second_end_ms)].map(|(start_ms, end_ms)| Span {
+                start_ns: (10 * i + start_ms) * 1_000_000,
+                end_ns: (10 * i + end_ms) * 1_000_000,
+                ..Span::default()
+            })
+        };
+        let estimate = estimate_concurrency((0..10_000).flat_map(pair).collect(), 1, None);
+        estimate.is_known.then_some(estimate.model)
+    };
+    let one_slot = ServerModel {
+        slots: 1,
+        is_shared: false,
+    };
+    assert_eq!(estimate(2), Some(one_slot));
+    assert_ne!(estimate(3), Some(one_slot));
+}
+
+#[test]
+fn more_rows_than_fit_in_memory_are_sorted() {
     let (mut sorter, count) = (external_sort::ExternalSorter::default(), 20_000);
     for row in 0..count {
-        // A prime number: every remainder once.
+        // Multiplying by a prime permutes the remainders.
         sorter.push((row * 7_919 % count, -row)).expect("room");
     }
     for _ in 0..2 {
@@ -148,22 +178,20 @@ fn rows_are_sorted_through_files() {
             next += 1;
             Ok(())
         };
-        sorter.each(each).expect("readable");
+        sorter.try_for_each(each).expect("readable");
         assert_eq!(next, count);
     }
 }
 
-/// What an import must say: values of keys (`none`: it is not there), what one line has of what was found, is open or guessed (`!`:
-/// that no line has), or the beginning of the error.
-pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
+/// Checks an import against the expectations of a test case.
+///
+/// - `error` is the start of the expected error.
+/// - `found`, `open` and `guessed` list strings that must occur in exactly one note, warning or
+///   assumption. A string that starts with `!` must occur in none.
+/// - Every other key is a scenario key with its expected value. `none` means that it is absent.
+pub fn assert_import(result: Result<Imported, String>, expected: &Table) {
     let error = expected.get("error").and_then(Value::as_str);
-    let Imported {
-        settings,
-        found,
-        open,
-        guessed,
-        ..
-    } = match found {
+    let imported = match result {
         Ok(imported) => imported,
         Err(e) => {
             return assert!(
@@ -172,14 +200,21 @@ pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
             );
         }
     };
+    let settings = &imported.settings;
     assert_eq!(error, None, "{settings}");
-    let guessed = guessed
-        .into_iter()
-        .map(|(key, ask)| format!("{key}: {ask}"))
+    let (notes, warnings) = (texts(&imported.found), texts(&imported.open));
+    let assumptions = imported
+        .guessed
+        .iter()
+        .map(|Assumption { key, hint }| format!("{key}: {hint}"))
         .collect();
     for (key, value) in expected {
-        let lines = [("found", &found), ("open", &open), ("guessed", &guessed)];
-        let lines = lines.into_iter().find(|lines| lines.0 == key);
+        let lines = [
+            ("found", &notes),
+            ("open", &warnings),
+            ("guessed", &assumptions),
+        ];
+        let lines = lines.into_iter().find(|(name, _)| name == key);
         if let Some((_, lines)) = lines {
             for part in value
                 .as_array()
@@ -198,9 +233,9 @@ pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
         } else {
             let value = Some(value).filter(|value| value.as_str() != Some("none"));
             let whole = Value::from(settings.clone());
-            let inner = |of: Value, key: &str| match key.parse::<usize>() {
-                Ok(number) => of.get(number).cloned(),
-                Err(_) => of.get(key).cloned(),
+            let inner = |parent: Value, key: &str| match key.parse::<usize>() {
+                Ok(number) => parent.get(number).cloned(),
+                Err(_) => parent.get(key).cloned(),
             };
             assert_eq!(
                 key.split('.').try_fold(whole, inner).as_ref(),
@@ -211,13 +246,20 @@ pub fn assert_says(found: Result<Imported, String>, expected: &Table) {
     }
 }
 
+fn texts(diagnostics: &[Diagnostic]) -> Vec<String> {
+    diagnostics.iter().map(ToString::to_string).collect()
+}
+
 /// Five requests in one log format.
 #[derive(serde::Deserialize)]
 pub struct Sample {
+    /// The name of the format, for failure messages.
     pub title: String,
+    /// The log.
     pub lines: String,
 }
 
+/// Returns the entries of `samples.toml`.
 pub fn samples() -> Vec<Sample> {
     sim_core::document::tables::built_in(include_str!("trace/log/samples.toml"), "sample")
 }
@@ -240,20 +282,23 @@ fn try_read(
         },
         configured,
     )?;
-    Ok(logs.fleet(None)?.imported(Some("a.csv")))
+    Ok(logs.summarize(None)?.into_scenario(Some("a.csv")))
 }
 
 fn read(text: &str, configured: &[proxy::Fleet]) -> Imported {
     try_read(text, configured, 0.01).expect("a log")
 }
 
-/// A configuration knows servers and policy, and logs know requests and work.
+/// The configuration provides servers and policy. The logs provide arrivals and service times.
 #[test]
 fn logs_complete_a_configuration() {
-    let imported = |text: &str, open: &[&str], guessed: &[&'static str]| Imported {
+    let imported = |text: &str, warnings: &[&str], assumed: &[&'static str]| Imported {
         settings: text.parse().expect("TOML"),
-        open: open.iter().map(|line| (*line).to_owned()).collect(),
-        guessed: guessed.iter().map(|key| (*key, "?".to_owned())).collect(),
+        open: warnings.iter().map(|warning| (*warning).into()).collect(),
+        guessed: assumed
+            .iter()
+            .map(|key| Assumption::new(key, "?"))
+            .collect(),
         ..Imported::default()
     };
     let log = "name = 'log'\nduration = '9s'\npolicy = 'nginx'\nworkload.arrivals.trace.file = 'a'\n\
@@ -263,31 +308,32 @@ fn logs_complete_a_configuration() {
     let both = "name = 'web'\nduration = '9s'\nworkload = { timeout = '1s', arrivals.trace.file = 'a' }\n\
                 [policy.haproxy]\n[[servers]]\nname = 'a'\nweight = 2\ncapacity = 16\nservice.lognormal.mean = '7ms'\n";
     let rate = "workload.arrivals.poisson.rate";
-    let mut found = imported(proxy, &["web.cfg:7: not modelled"], &[rate, NODES]);
-    assert_eq!(found.slots(), Some(16));
-    found.add_logs(imported(log, &["duration: a pause"], &["policy"]));
-    assert_eq!(found.settings, imported(both, &[], &[]).settings);
+    let mut merged = imported(proxy, &["web.cfg:7: not modelled"], &[rate, NODES_KEY]);
+    assert_eq!(merged.slots(), Some(16));
+    merged.merge_measured(imported(log, &["duration: a pause"], &["policy"]));
+    assert_eq!(merged.settings, imported(both, &[], &[]).settings);
     let mismatch =
         "servers: the configuration has 1, and the logs name 3; do they belong together?";
     assert_eq!(
-        found.open,
+        texts(&merged.open),
         ["web.cfg:7: not modelled", mismatch, "duration: a pause"]
     );
-    assert_eq!(found.guessed, [(NODES, "?".to_owned())]);
-    let mut guessed = imported(proxy, &[], &[CAPACITY]);
-    assert_eq!(guessed.slots(), None);
-    guessed.add_logs(imported(log, &[], &[]));
-    assert_eq!(guessed.slots(), Some(4));
+    assert_eq!(merged.guessed, [Assumption::new(NODES_KEY, "?")]);
+    let mut assumed = imported(proxy, &[], &[CAPACITY_KEY]);
+    assert_eq!(assumed.slots(), None);
+    assumed.merge_measured(imported(log, &[], &[]));
+    assert_eq!(assumed.slots(), Some(4));
     let mut alone = Imported::default();
-    alone.add_logs(imported(log, &[], &["policy"]));
+    alone.merge_measured(imported(log, &[], &["policy"]));
     assert_eq!(alone.settings, imported(log, &[], &[]).settings);
-    assert!(alone.is_guess("policy"));
+    assert!(alone.is_assumed("policy"));
 }
 
-/// A log: each part is a number of copies, a text, and its first time and the time between two copies [s].
+/// Generates a log. Each part is an array of: the number of copies, a template, the first
+/// timestamp, and the seconds between copies.
 fn log(parts: &Value) -> String {
     let part = |part: &Value| {
-        let number = |i: usize, usual| part.get(i).and_then(Value::as_integer).unwrap_or(usual);
+        let number = |i: usize, default| part.get(i).and_then(Value::as_integer).unwrap_or(default);
         let copy = |i: i64| {
             let time_s = (number(2, 1_795_514_400) + i * number(3, 1)).to_string();
             let clock = format!("10:{:02}:{:02}", i / 60, i % 60);
@@ -303,7 +349,7 @@ fn log(parts: &Value) -> String {
 }
 
 #[test]
-fn logs_say_what_is_stated() {
+fn logs_are_imported_as_in_the_table() {
     let cases: Table = include_str!("tests.toml").parse().expect("TOML");
     for case in cases["log"].as_array().expect("a list") {
         let mut expected = case.as_table().expect("a table").clone();
@@ -316,16 +362,16 @@ fn logs_say_what_is_stated() {
             assert!(is_start && error.ends_with("--bad-lines-max 1)"), "{error}");
         }
         expected.remove("text");
-        let found = try_read(&text, &[], 1.0).expect("a log");
-        let scenario = Scenario::parse(&found.scenario(), &[], &|_| Err(String::new()));
+        let imported = try_read(&text, &[], 1.0).expect("a log");
+        let scenario = Scenario::parse(&imported.scenario(), &[], &|_| Err(String::new()));
         assert!(scenario.is_ok(), "{:?}", scenario.err());
-        assert_says(Ok(found), &expected);
+        assert_import(Ok(imported), &expected);
     }
 }
 
-/// All that people have, as `lbsim import` gets it.
+/// Imports several files together, as `lbsim import` does.
 #[test]
-fn files_say_together_what_is_stated() {
+fn file_sets_are_imported_as_in_the_table() {
     let cases: Table = include_str!("tests.toml").parse().expect("TOML");
     for case in cases["files"].as_array().expect("a list") {
         let mut expected = case.as_table().expect("a table").clone();
@@ -357,12 +403,14 @@ fn files_say_together_what_is_stated() {
             bad_lines_max: 0.01,
             ..Known::default()
         };
-        let found = added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
-        assert_says(found, &expected);
+        let imported =
+            added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
+        assert_import(imported, &expected);
     }
 }
 
-/// Goal: the requests of one backend are used, the busiest of the configuration. Method: each one has another number of servers.
+/// The import selects the busiest backend among those in the configuration. The server count shows
+/// which one it took.
 #[test]
 fn one_of_several_backends_is_imported() {
     let line = |i: usize, backend: &str, server: usize| {
@@ -416,17 +464,19 @@ fn one_of_several_backends_is_imported() {
         ),
         (false, vec![], 4, ""),
     ] {
-        let found = read(&log(has_names), &configured);
-        assert_eq!(servers(&found.settings), count, "{left_out}");
-        let is_said = found.open.iter().any(|line| line.contains(left_out));
-        assert!(is_said, "{left_out}: {:?}", found.open);
+        let imported = read(&log(has_names), &configured);
+        assert_eq!(server_count(&imported.settings), count, "{left_out}");
+        let is_reported = texts(&imported.open)
+            .iter()
+            .any(|line| line.contains(left_out));
+        assert!(is_reported, "{left_out}: {:?}", imported.open);
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// Goal: no log makes the importer panic. Method: good lines of a format, changed and cut off anywhere.
+    /// Corrupts and truncates valid logs at random positions.
     #[test]
     fn no_log_makes_the_importer_panic(
         format in 0..9_usize,

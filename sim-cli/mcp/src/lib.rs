@@ -1,9 +1,10 @@
-//! `lbsim mcp`: commands as tools of the Model Context Protocol, over standard input and output.
+//! Serves lbsim's commands as tools of the Model Context Protocol (MCP), over standard input and
+//! output. This is the implementation of `lbsim mcp`.
 //!
-//! Each call is a process of the same program. So it says what the command says, can be ended at any moment, and cannot write
-//! into the protocol.
+//! Each tool call runs the current executable as a child process. A tool therefore prints exactly
+//! what the command prints, can be canceled at any time, and cannot corrupt the protocol stream.
 
-mod tools; // what they take, and the command of a call
+mod tools;
 
 use std::fs::{self, File};
 use std::io;
@@ -21,12 +22,27 @@ use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
 
 use tools::{INSTRUCTIONS, TOOLS, Tool};
 
-/// Between two looks at a process.
-const PAUSE: Duration = Duration::from_millis(20);
-/// So many looks lie between two notes of progress. Without any, clients give up after a minute.
-const LOOKS: u32 = 50;
+/// How often a child process is checked for completion or cancellation.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of polls between two progress notifications. Without notifications, clients time out
+/// after a minute.
+const POLLS_PER_NOTIFICATION: u32 = 50;
+/// The environment variable that tells a child process where to record its error message.
+const ERROR_FILE_VARIABLE: &str = "LBSIM_MCP_ERROR_FILE";
+/// The exit code with which clap rejects a command line.
+const EXIT_USAGE: i32 = 2;
 
-/// Answers until the client closes standard input.
+/// Passes the error message of a failed command to the MCP server, if one started this process.
+///
+/// Standard error does not serve this purpose, because it also carries notes and progress.
+pub fn record_error(message: &str) {
+    if let Some(file) = std::env::var_os(ERROR_FILE_VARIABLE) {
+        // If this fails, the server falls back to standard error.
+        let _ = fs::write(file, message);
+    }
+}
+
+/// Serves requests until the client closes standard input.
 pub fn serve() -> Result<(), Box<dyn std::error::Error>> {
     let server = Server {
         program: std::env::current_exe()?,
@@ -42,7 +58,7 @@ pub fn serve() -> Result<(), Box<dyn std::error::Error>> {
             .await?;
         Ok(())
     });
-    // A read of standard input cannot be ended.
+    // A blocking read of standard input cannot be canceled, so do not wait for it.
     runtime.shutdown_background();
     served
 }
@@ -64,7 +80,7 @@ impl ServerHandler for Server {
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
         Ok(ListToolsResult::with_all_items(
-            TOOLS.iter().map(Tool::listed).collect(),
+            TOOLS.iter().map(Tool::definition).collect(),
         ))
     }
 
@@ -79,45 +95,48 @@ impl ServerHandler for Server {
         };
         let result = self.call(tool, request, &context).await;
         Ok(result
-            .unwrap_or_else(|error| failed(error.to_string()))
+            .unwrap_or_else(|error| error_result(error.to_string()))
             .into())
     }
 }
 
-fn failed(problem: String) -> CallToolResult {
+fn error_result(problem: String) -> CallToolResult {
     CallToolResult::error(vec![ContentBlock::text(problem)])
 }
 
-/// A process that ends with its call.
-struct Running(Child);
+/// A child process that is killed when its tool call ends.
+struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
 impl Server {
+    /// Runs the command of `tool` and returns its output.
     async fn call(
         &self,
         tool: &Tool,
         request: CallToolRequestParams,
         context: &RequestContext<RoleServer>,
     ) -> io::Result<CallToolResult> {
-        let room = tempfile::tempdir()?;
-        let folder = room.path();
-        let [output, errors] = ["output", "errors"].map(|name| folder.join(name));
+        let temp_dir = tempfile::tempdir()?;
+        let folder = temp_dir.path();
+        let [output, errors, error_file] =
+            ["output", "errors", "error"].map(|name| folder.join(name));
         let mut command = Command::new(&self.program);
         command.args(tool.arguments(&request.arguments.unwrap_or_default(), folder)?);
-        // A process that is ended leaves its temporary files.
+        // A killed process cannot delete its temporary files, so keep them in this directory.
         command
             .envs([("TMPDIR", folder), ("TMP", folder)])
+            .env(ERROR_FILE_VARIABLE, &error_file)
             .env("NO_COLOR", "1");
         command
             .stdin(Stdio::null())
             .stdout(File::create(&output)?)
             .stderr(File::create(&errors)?);
-        let (mut running, mut looks) = (Running(command.spawn()?), 0);
+        let (mut running, mut polls) = (ChildGuard(command.spawn()?), 0);
         let status = loop {
             if let Some(status) = running.0.try_wait()? {
                 break status;
@@ -125,27 +144,29 @@ impl Server {
             if context.ct.is_cancelled() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            looks += 1;
+            polls += 1;
             if let Some(token) = context
                 .meta
                 .get_progress_token()
-                .filter(|_| looks % LOOKS == 0)
+                .filter(|_| polls % POLLS_PER_NOTIFICATION == 0)
             {
-                let note = ProgressNotificationParam::new(token, (looks / LOOKS).into());
+                let note =
+                    ProgressNotificationParam::new(token, (polls / POLLS_PER_NOTIFICATION).into());
                 let _ = context.peer.notify_progress(note).await;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
-        // Texts are called by their names alone.
-        let place = format!("{}{MAIN_SEPARATOR}", folder.display());
-        let read = |file: &Path| fs::read_to_string(file).map(|text| text.replace(&place, ""));
+        // Show inline texts by their file names alone, without the temporary directory.
+        let prefix = format!("{}{MAIN_SEPARATOR}", folder.display());
+        let read = |file: &Path| fs::read_to_string(file).map(|text| text.replace(&prefix, ""));
         let (output, errors) = (read(&output)?, read(&errors)?);
-        // A drill that finds harm ends with 1, and has answered.
+        // The exit code does not indicate an error: a drill that finds a regression exits with 1.
         if output.is_empty() {
-            let error = errors.find("error").map(|start| errors[start..].to_owned());
-            return Ok(failed(
-                error.unwrap_or_else(|| format!("{errors}lbsim ended: {status}")),
-            ));
+            return Ok(error_result(match read(&error_file) {
+                Ok(message) => message,
+                Err(_) if status.code() == Some(EXIT_USAGE) => errors,
+                Err(_) => format!("{errors}lbsim ended: {status}"),
+            }));
         }
         let texts = tool.has_notes.then_some(errors).into_iter().chain([output]);
         Ok(CallToolResult::success(

@@ -1,37 +1,42 @@
-//! Real load balancers between emulated servers and clients, on this computer alone: for `lbsim prove`.
+//! Repeats a simulation on a real load balancer. This is the implementation of `lbsim prove`.
 //!
-//! They get the requests of a simulation, at the same times and with the same work, and its accidents.
+//! The proxy runs on the loopback interface with a rewritten copy of the user's configuration.
+//! Emulated clients send the simulation's requests at the same times. Emulated servers take the
+//! same service times and suffer the same faults. Only Linux is supported.
 
 #![cfg_attr(
     not(target_os = "linux"),
-    allow(dead_code, reason = "nothing runs there")
+    allow(dead_code, reason = "experiments run on Linux only")
 )]
 
+mod config_rewrite;
 #[cfg(target_os = "linux")]
-mod bench; // all servers and clients of a run
-mod files; // copies of configurations
+mod mock_backend;
 #[cfg(target_os = "linux")]
-mod server; // one emulated server
+mod poller;
 #[cfg(target_os = "linux")]
-mod sockets;
-#[cfg(target_os = "linux")]
-mod trial; // programs, each before a bench
+mod proxy_process;
 #[cfg(not(target_os = "linux"))]
-mod trial {
-    //! Elsewhere servers cannot have an address each, nor vanish.
+mod proxy_process {
+    //! Stubs for other systems, which cannot give each server its own loopback address or make it
+    //! unreachable.
     use std::path::Path;
 
+    /// Always fails, because experiments run on Linux only.
     pub fn version(_: &crate::System, _: Option<&Path>) -> Result<String, String> {
         Err("`lbsim prove` runs on Linux only".to_owned())
     }
 
+    /// Always panics. Callers must check [`version`] first.
     pub fn run(_: &crate::Proof<'_>) -> Result<crate::Proved, String> {
-        unreachable!("there is no version of it")
+        unreachable!("`version` fails on this system")
     }
 }
+#[cfg(target_os = "linux")]
+mod testbed;
 
-pub use files::{Copied, File, Line, Places, System, system};
-pub use trial::{run, version};
+pub use config_rewrite::{Copied, File, Line, Places, System, system};
+pub use proxy_process::{run, version};
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -45,93 +50,106 @@ use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::{Counts, Outcome};
 use sim_core::node::traffic::{Arrival, Traffic};
 
-/// A load balancer and its configuration.
+/// A proxy to start, with its configuration.
 #[derive(Clone, Copy)]
 pub struct Program<'a> {
+    /// The kind of proxy.
     pub system: &'a System,
-    /// Instead of the one that is installed.
+    /// The executable to use instead of the installed one.
     pub path: Option<&'a Path>,
+    /// The user's configuration.
     pub file: File<'a>,
 }
 
-/// Runs at the same time, each with load balancers of its own.
+/// A set of trials that run concurrently, each with its own proxy processes.
 pub struct Proof<'a> {
-    /// One, or those of a chain.
+    /// The proxy under test, or each proxy of a chain.
     pub programs: &'a [Program<'a>],
+    /// The trials to run.
     pub trials: Vec<Trial>,
+    /// Set this to cancel the experiment.
     pub stop: &'a AtomicBool,
-    /// Hears which share is done.
+    /// Receives the completed fraction, from 0 to 1.
     pub told: &'a (dyn Fn(f64) + Sync),
 }
 
+/// The outcome of an [`Experiment`].
 #[derive(Debug, Default)]
 pub struct Proved {
-    /// Of each trial.
+    /// The result of each trial, in order.
     pub runs: Vec<Run>,
-    /// What the copies lack of what the file says about the fleet.
+    /// The directives of the upstream that the rewritten configuration omits.
     pub left_out: Vec<String>,
 }
 
-/// A run of a simulation, in reality.
+/// One simulation run, prepared for replay against a real proxy.
 pub struct Trial {
     setup: Setup,
     requests: Vec<Request>,
-    /// What the copy of the file has more.
+    /// The directives to add to the configuration.
     lines: Vec<Line>,
 }
 
-/// A request as the simulation has it.
+/// A request that the simulation generated.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     at_ns: Nanos,
-    /// Its load balancer.
+    /// The index of the load balancer that receives it.
     node: u32,
     demand: u64,
     key: u64,
 }
 
-/// What the clients saw, of the requests that count.
+/// What the clients observed for the requests in the measurement window.
 #[derive(Clone, Debug, Default)]
 pub struct Run {
+    /// The number of requests, in total and by outcome.
     pub counts: Counts,
-    /// Attempts that reached a server.
+    /// The number of attempts that reached a server.
     pub served: u64,
-    /// Times until an answer came or was given up, the shortest first.
+    /// The times until a response or a timeout, in ascending order.
     pub took_ns: Vec<Nanos>,
-    /// The lines that the programs wrote, and when.
+    /// The lines that the proxies printed, each with its time since the start of the trial.
     pub log: Vec<(Nanos, String)>,
-    /// How late requests were sent, the least first.
+    /// How much later than planned each request was sent, in ascending order.
     late_ns: Vec<Nanos>,
 }
 
 impl Run {
-    /// Share of the requests.
+    /// Returns the fraction of requests that did not succeed.
     pub fn failed(&self) -> f64 {
         1.0 - self.counts.of(Outcome::Ok) as f64 / self.counts.arrived.max(1) as f64
     }
 
+    /// Returns the p99 latency.
     pub fn p99_ms(&self) -> f64 {
         p99_ms(&self.took_ns)
     }
 
-    /// Of how late requests were sent: more is not to be trusted.
+    /// Returns the p99 of how late requests were sent. A high value means that the machine was too
+    /// busy for a reliable result.
     pub fn late_ms(&self) -> f64 {
         p99_ms(&self.late_ns)
     }
 }
 
-/// Of an ascending list; 0 if that is empty.
+/// Returns the p99 of a sorted list in milliseconds, or 0 if it is empty.
 fn p99_ms(sorted: &[Nanos]) -> f64 {
     sorted
         .get(sorted.len() * 99 / 100)
         .map_or(0.0, |ns| *ns as f64 / MILLISECOND as f64)
 }
 
-/// What of a scenario cannot happen to emulated servers, if anything.
+/// Checks that the emulated servers and clients can reproduce `scenario`.
+///
+/// # Errors
+///
+/// Returns the first feature of the scenario that is not supported.
 pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
     let setup = Setup::new(&scenario.under(0), 0, 0);
-    let tells =
-        |own: &Planned<Change>| matches!(own.change, Change::Close | Change::Join | Change::Leave);
+    let changes_membership = |planned: &Planned<Change>| {
+        matches!(planned.change, Change::Close | Change::Join | Change::Leave)
+    };
     let reasons = [
         (
             !scenario.behind.is_empty(),
@@ -162,18 +180,21 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
             "a copy has the file of a load balancer, not what sends clients to another one",
         ),
         (
-            setup.plan.servers.iter().any(tells),
+            setup.plan.servers.iter().any(changes_membership),
             "a copy has the file of a load balancer, not what tells it that servers come and go",
         ),
     ];
     reasons
         .into_iter()
-        .find(|(is_so, _)| *is_so)
+        .find(|(applies, _)| *applies)
         .map_or(Ok(()), |(_, reason)| Err(reason))
 }
 
 impl Trial {
-    /// With the same requests as that replication of the first policy; of a trace, the first load balancer gets the first one, and so on.
+    /// Creates a trial with the requests of one replication of the scenario's first policy.
+    ///
+    /// The records of `trace` are dealt to the load balancers in turn. `lines` are added to the
+    /// configuration.
     pub fn new(
         scenario: &Scenario,
         replication: u32,
@@ -190,7 +211,7 @@ impl Trial {
     }
 }
 
-/// Those of a run, in order of time.
+/// Returns the requests of a run in order of arrival.
 fn requests(scenario: &Scenario, setup: &Setup, trace: &[TraceRecord]) -> Vec<Request> {
     let arrivals = &scenario.workload.arrivals;
     let traffic = (0..setup.nodes).map(|node| Traffic::new(setup, arrivals, NodeId(node)));
@@ -203,13 +224,13 @@ fn requests(scenario: &Scenario, setup: &Setup, trace: &[TraceRecord]) -> Vec<Re
         share.for_each(|record| traffic.feed(*record));
         let mut arrivals = Vec::new();
         traffic.take_before(setup.limit_ns, &mut arrivals);
-        let own = |of: &Arrival| Request {
-            at_ns: of.at_ns,
+        let to_request = |arrival: &Arrival| Request {
+            at_ns: arrival.at_ns,
             node,
-            demand: of.demand,
-            key: of.key,
+            demand: arrival.demand,
+            key: arrival.key,
         };
-        requests.extend(arrivals.iter().map(own));
+        requests.extend(arrivals.iter().map(to_request));
     }
     requests.sort_by_key(|request| (request.at_ns, request.node));
     requests

@@ -374,7 +374,7 @@ fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> 
     let notes = imported
         .found
         .iter()
-        .cloned()
+        .map(ToString::to_string)
         .chain(open)
         .map(|line| format!("  {line}\n"));
     let notes = format!("\nread from your files\n{}", notes.collect::<String>());

@@ -1,4 +1,4 @@
-//! `lbsim import`: a scenario from logs and configurations.
+//! `lbsim import`: builds a scenario from logs, metrics and load balancer configurations.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -9,48 +9,57 @@ use std::process::ExitCode;
 use bench_harness::files::{check_replaceable, write_whole};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_import::trace::Source;
-use lbsim_import::{Files, Input, Known, NamedField, REQUESTS_HEADER, Rate, Requests, Slots};
+use lbsim_import::{
+    Assumption, Files, Input, Known, NamedField, REQUESTS_HEADER, Rate, Requests, Slots,
+};
 use lbsim_render::error::CliError;
 
 use crate::terminal::{print, say};
 
+/// The arguments of `lbsim import`.
 #[derive(clap::Args)]
 pub struct ImportArgs {
-    /// Logs, traces or figures of requests, and a configuration of HAProxy, NGINX, Envoy, Traefik, Caddy, Kubernetes or Istio; all
-    /// are recognised, plain, .gz or .zst; - is standard input
+    /// Access logs, traces, metrics, load test reports, and a configuration of HAProxy, NGINX,
+    /// Envoy, Traefik, Caddy, Kubernetes or Istio. Formats are detected, including .gz and .zst.
+    /// Use - for standard input
     #[arg(value_name = "FILE", required_unless_present = "queries")]
     files: Vec<PathBuf>,
-    /// Prints three queries for the metrics of istio, envoy, ingress-nginx, haproxy, linkerd or http
+    /// Print a script that queries Prometheus for the metrics of istio, envoy, ingress-nginx,
+    /// haproxy, linkerd or http
     #[arg(long, value_name = "PROGRAM", conflicts_with = "files", value_parser = lbsim_import::queries)]
     queries: Option<String>,
     #[command(flatten)]
     reading: Reading,
-    /// The file for the requests, which the scenario repeats [default: named after the first log and its content, in the present folder]
+    /// Where to write the requests that the scenario replays [default: a file in the current
+    /// directory, named after the first log and its content]
     #[arg(long, value_name = "CSV")]
     requests: Option<PathBuf>,
 }
 
-/// What files do not say.
+/// Import options that `lbsim import` and `lbsim drill` share.
 #[derive(clap::Args)]
 pub struct Reading {
-    /// The backend, upstream, cluster, service or Deployment, where files have several
+    /// The backend, upstream, cluster, service or Deployment to import if the files have several
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
-    /// Where a log in JSON or CSV has the time, took, status, backend, server or key of a request, if that is not found
+    /// Name a field of a JSON or CSV log that is not detected. PART is time, took, status, backend,
+    /// server or key
     #[arg(long = "field", value_name = "PART=NAME[:UNIT]")]
     fields: Vec<NamedField>,
-    /// Requests that a server works on at once, such as its threads or workers; or how busy servers are: 55%
+    /// Concurrent requests per server, such as its threads or workers (12), or the utilization of
+    /// the servers (55%)
     #[arg(long, value_name = "N")]
     slots: Option<Slots>,
-    /// Requests of all clients together, where there is no log: 1200/s
+    /// Total request rate, if there is no log (1200/s)
     #[arg(long, value_name = "RATE")]
     rate: Option<Rate>,
-    /// Largest share of lines that may be bad; they are counted, named and left out
+    /// Largest fraction of log lines that may be malformed. They are reported and skipped
     #[arg(long, value_name = "SHARE", default_value = "0.01", value_parser = parse_share)]
     bad_lines_max: f64,
 }
 
 impl Reading {
+    /// Converts the arguments into the options of the importer.
     pub fn known(&self) -> Known {
         let (fields, backend) = (self.fields.clone(), self.backend.clone());
         Known {
@@ -72,12 +81,15 @@ fn parse_share(text: &str) -> Result<f64, String> {
     share.ok_or_else(|| "write a number from 0 to 1".to_owned())
 }
 
+/// Runs the command. The scenario goes to standard output and the notes to standard error.
 pub fn import(args: &ImportArgs) -> Result<ExitCode, CliError> {
     if let Some(queries) = &args.queries {
         return print(queries);
     }
     let files = opened(&args.files)?;
-    args.requests.as_deref().map_or(Ok(()), check)?;
+    args.requests
+        .as_deref()
+        .map_or(Ok(()), check_requests_file)?;
     let imported = files.import(
         &args.reading.known(),
         Some(&mut |requests| save(requests, args.requests.clone())),
@@ -87,17 +99,17 @@ pub fn import(args: &ImportArgs) -> Result<ExitCode, CliError> {
         .open
         .iter()
         .for_each(|line| say(format_args!("to check: {line}")));
-    for (key, ask) in &imported.guessed {
-        // As `--set` takes it.
+    for Assumption { key, hint } in &imported.guessed {
+        // Spell the key as `--set` accepts it.
         say(format_args!(
-            "{} is a guess: {ask}",
+            "{} is a guess: {hint}",
             imported.key(key).replace(".N.", ".0.")
         ));
     }
     print(&imported.scenario())
 }
 
-/// Recognises files.
+/// Opens the files at `paths` and detects their kinds. Fails if a file is listed twice.
 pub fn opened(paths: &[PathBuf]) -> Result<Files, String> {
     let (mut files, mut seen) = (Files::default(), BTreeSet::new());
     for file in paths {
@@ -109,7 +121,8 @@ pub fn opened(paths: &[PathBuf]) -> Result<Files, String> {
     Ok(files)
 }
 
-fn check(requests: &Path) -> Result<(), String> {
+/// Fails if `requests` exists and is not a trace that an import wrote.
+fn check_requests_file(requests: &Path) -> Result<(), String> {
     let replaceable = check_replaceable(requests, REQUESTS_HEADER);
     replaceable.map_err(|problem| format!("--requests: {problem}"))
 }
@@ -135,7 +148,8 @@ fn open(file: &Path) -> Result<Input, String> {
     })
 }
 
-/// Shows how much of a file has been read, if standard error is a terminal. `length`: that of the file [bytes], if it has one.
+/// Wraps `source` in a progress bar, which is shown if standard error is a terminal. `length` is
+/// the size of the file in bytes, if it is known.
 fn with_progress(source: impl Read + Send + Sync + 'static, length: Option<u64>) -> Source {
     let (bar, template) = match length {
         Some(length) => (
@@ -152,13 +166,15 @@ fn with_progress(source: impl Read + Send + Sync + 'static, length: Option<u64>)
     )
 }
 
-/// Writes the requests of logs to a file, and returns its path as the scenario names it. Its usual name is that of its content, so that
-/// no import changes the scenario of another one.
+/// Writes the logged requests to a file, and returns the path that the scenario should use.
+///
+/// The default name includes a digest of the content, so one import cannot change the requests of
+/// another import's scenario.
 fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, String> {
-    let own = stated.is_none();
+    let is_default_name = stated.is_none();
     let path = &stated.map_or_else(|| requests.file_name().map(PathBuf::from), Ok)?;
-    if own {
-        check(path)?;
+    if is_default_name {
+        check_requests_file(path)?;
     } else if path.exists() {
         say(format_args!(
             "{} is replaced: scenarios that name it change",
@@ -172,13 +188,14 @@ fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, Stri
     Ok(absolute.as_deref().unwrap_or(path).display().to_string())
 }
 
+/// Writes `requests` to `path` as a CSV trace.
 pub fn write(requests: &mut Requests, path: &Path) -> Result<(), String> {
     write_whole(path, |file| requests.write(file).map_err(io::Error::other))
         .map_err(|error| error.to_string())
 }
 
-/// Whether standard output is a file in another folder than the present one. Then the scenario in it would not find a relative
-/// path.
+/// Returns whether standard output is a file outside the current directory. A relative path in that
+/// scenario would not resolve.
 #[cfg(unix)]
 fn is_written_elsewhere() -> bool {
     use std::os::fd::AsFd;

@@ -1,9 +1,10 @@
-//! `lbsim mcp`: tools for assistants.
+//! `lbsim mcp`: serves lbsim's commands to AI agents over the Model Context Protocol.
 
 use std::process::ExitCode;
 
 use lbsim_render::error::CliError;
 
+/// Serves requests until the client closes standard input.
 #[cfg(feature = "mcp")]
 pub fn mcp() -> Result<ExitCode, CliError> {
     let failed = |error| CliError::new(1, &format!("an assistant starts this command: {error}"));
@@ -12,6 +13,7 @@ pub fn mcp() -> Result<ExitCode, CliError> {
         .map_err(failed)
 }
 
+/// Fails with a message that says how to get a build with the `mcp` feature.
 #[cfg(not(feature = "mcp"))]
 pub fn mcp() -> Result<ExitCode, CliError> {
     let help =

@@ -82,6 +82,8 @@ pub fn run() -> ExitCode {
         Command::Mcp => mcp::mcp(),
         Command::Completions(args) => completions::completions(&args),
     };
+    #[cfg(feature = "mcp")]
+    let result = result.inspect_err(|failure| lbsim_mcp::record_error(&failure.text));
     result.unwrap_or_else(tell)
 }
 

@@ -1,4 +1,4 @@
-//! `lbsim import`: from a run to its log, and from the log to a run.
+//! Tests `lbsim import`, mostly by importing the log of a simulation and simulating the result.
 
 use crate::room::{Room, has};
 
@@ -6,10 +6,10 @@ const FLEET: &str = "name = 'circle'\nduration = '100s'\nwarmup = '0s'\nreplicat
     network.node_server.constant.mean = '100us'\nworkload.arrivals.poisson.rate = 'LOAD'\n\
     [[servers]]\ncount = 4\ncapacity = 2\nbacklog = 'unbounded'\nservice.exponential.mean = '50ms'\n";
 
-/// Goal: a simulation of what a log shows has the latencies of the log.
-/// Method: the log of a run is known to be right, with all waits in it.
+/// Simulating an imported log reproduces its latencies. The log comes from a simulation, so it is
+/// exact and includes all queueing.
 #[test]
-fn a_run_is_found_again_in_its_log() {
+fn an_imported_log_reproduces_the_run_that_wrote_it() {
     for (load, discipline) in [
         ("30%", "fifo"),
         ("60%", "fifo"),
@@ -23,10 +23,10 @@ fn a_run_is_found_again_in_its_log() {
             serde_json::from_str::<serde_json::Value>(&out).expect("JSON")["metrics"].clone()
         };
         let original = run("run fleet.toml --log log.csv --json");
-        // The user of a quiet fleet has to know its slots.
+        // At low utilization the log does not reveal the concurrency.
         let slots = if load == "30%" { "--slots 2" } else { "" };
-        let (code, scenario, said) = room.lbsim(&format!("import log.csv {slots}"));
-        assert_eq!(code, 0, "{said}");
+        let (code, scenario, stderr) = room.lbsim(&format!("import log.csv {slots}"));
+        assert_eq!(code, 0, "{stderr}");
         assert_eq!(
             scenario.contains("processor_sharing"),
             discipline != "fifo",
@@ -55,10 +55,10 @@ fn a_run_is_found_again_in_its_log() {
     }
 }
 
-/// Goal: servers need five of their slots, whatever `maxconn` says; who does not know how busy they are is asked.
-/// Method: the log of a run in which servers have 8 slots and are 45 % busy.
+/// The servers in the log have 8 slots at 45% utilization and need 5 of them, whatever `maxconn`
+/// says. Without the utilization, the import asks for it.
 #[test]
-fn a_limit_of_the_load_balancer_is_not_what_servers_can_do() {
+fn a_connection_limit_is_not_taken_as_the_concurrency() {
     let room = Room::new("");
     let fleet = FLEET.replace("count = 4\ncapacity = 2", "count = 40\ncapacity = 8");
     let fleet = fleet.replace("'100s'", "'6s'").replace("LOAD", "45%");
@@ -72,10 +72,10 @@ fn a_limit_of_the_load_balancer_is_not_what_servers_can_do() {
     let backend = "backend b\n balance leastconn\n default-server maxconn 100\n".to_owned();
     room.write("haproxy.cfg", &(backend + &servers.collect::<String>()));
     let import = |slots: &str| {
-        let (code, scenario, said) = room.lbsim(&format!("import log.csv haproxy.cfg{slots}"));
-        assert_eq!(code, 0, "{said}");
+        let (code, scenario, stderr) = room.lbsim(&format!("import log.csv haproxy.cfg{slots}"));
+        assert_eq!(code, 0, "{stderr}");
         room.write("fleet.toml", &scenario);
-        said
+        stderr
     };
     let compare = "compare fleet.toml --by servers.0.capacity=3,5,8";
     let question = "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
@@ -92,7 +92,7 @@ fn a_limit_of_the_load_balancer_is_not_what_servers_can_do() {
 }
 
 #[test]
-fn files_are_not_overwritten_and_faults_are_counted() {
+fn files_are_not_overwritten_and_bad_lines_are_counted() {
     let room = Room::new("");
     let line = |second: u32, rest: &str| {
         format!(
@@ -115,8 +115,8 @@ fn files_are_not_overwritten_and_faults_are_counted() {
     log += &line(302, "\"GET /old HTTP/1.1\" 301 162 \"-\" \"curl\" 0.000 -");
     log += "half a li\n";
     room.write("web.log", &log);
-    let (code, scenario, said) = room.lbsim("import web.log");
-    assert_eq!(code, 0, "{said}");
+    let (code, scenario, stderr) = room.lbsim("import web.log");
+    assert_eq!(code, 0, "{stderr}");
     let parts = [
         "web.log: NGINX, 301 requests",
         "1 of them failed",
@@ -125,12 +125,12 @@ fn files_are_not_overwritten_and_faults_are_counted() {
         "web.log:303: has no time",
         "policy = \"nginx\"",
     ];
-    has(&(said + &scenario), &parts);
+    has(&(stderr + &scenario), &parts);
     room.write("web.toml", &scenario);
     room.quietly("run web.toml");
-    // An import replaces what an import wrote, and nothing else.
-    let (code, _, said) = room.lbsim("import web.log");
-    assert!(code == 0 && !said.contains("replaced"), "{said}");
+    // An import overwrites only files that an import wrote.
+    let (code, _, stderr) = room.lbsim("import web.log");
+    assert!(code == 0 && !stderr.contains("replaced"), "{stderr}");
     let file = |scenario: &str| {
         let (_, rest) = scenario.split_once("file = \"").expect("a file");
         rest.split('"').next().expect("its name").to_owned()
@@ -144,11 +144,12 @@ fn files_are_not_overwritten_and_faults_are_counted() {
     room.refuses("import web.log", &format!("`{requests}`: it exists"));
     assert_eq!(room.read(&requests), "mine\n");
     room.refuses("import web.log --requests .", "it is a folder");
-    // Other requests have a file of their own, also if the log has the same name, and no name ends the comment that it stands in.
+    // Different requests get a different file, even if the log has the same name.
     std::fs::create_dir(room.path("eu")).expect("made");
     room.write("eu/web.log", &(good(299) + &log));
     let (_, scenario, _) = room.lbsim("import eu/web.log");
     assert_ne!(file(&scenario), requests);
+    // A newline in a file name must not end the TOML comment that holds the name.
     room.write("a\nseed = 77\n#.log", &log);
     let imported = room
         .command("import")
@@ -160,13 +161,14 @@ fn files_are_not_overwritten_and_faults_are_counted() {
         imported.status.success() && !scenario.contains("\nseed"),
         "{scenario}"
     );
-    // More than 1 % is no accident.
+    // More than 1% of bad lines is an error.
     room.write("bad.log", &(log + &"half a li\n".repeat(9)));
     room.refuses("import bad.log", "bad.log:303: has no time");
     room.refuses("import base.toml", "no log that lbsim knows");
 }
 
-/// The scenario finds its requests wherever it is written, and logs may come through a pipe.
+/// A scenario finds its trace in whichever directory it is written. The log comes from standard
+/// input.
 #[test]
 fn scenarios_in_other_folders_find_their_requests() {
     let room = Room::new("");

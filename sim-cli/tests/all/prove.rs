@@ -1,10 +1,12 @@
-//! The table of real proxies in all accidents is what `lbsim prove --all` has printed.
+//! Checks that the documentation's table of real proxies matches the recorded output of `lbsim
+//! prove --all`.
 
 use std::fs;
 
 use crate::room::{ROOT, lbsim};
 
-/// Each with its file in `data/calibration/proxies`, and the policy that this has.
+/// For each proxy: its name, its configuration in `data/calibration/proxies`, and the policy that
+/// this selects.
 const PROXIES: [(&str, &str, &str); 5] = [
     ("haproxy", "haproxy.cfg", "haproxy_leastconn"),
     ("nginx", "nginx.conf", "nginx_least_conn"),
@@ -13,32 +15,34 @@ const PROXIES: [(&str, &str, &str); 5] = [
     ("caddy", "Caddyfile", "caddy_least_conn"),
 ];
 
-/// The version, and for each accident the share of requests that fail: `37 (36) → 1.0 (1.0)`.
+/// Parses one proxy's output into its version and, for each failure test, the real and the
+/// simulated error rate of each run, such as `37 (36)`.
 fn column(printed: &str) -> (&str, Vec<(&str, Vec<String>)>) {
     let (table, _) = printed.split_once(", with the requests").expect("a table");
     let (table, version) = table.rsplit_once('\n').expect("a version");
-    let mut accidents: Vec<(&str, Vec<String>)> = Vec::new();
+    let mut tests: Vec<(&str, Vec<String>)> = Vec::new();
     for row in table.lines().skip_while(|line| !line.contains('─')).skip(1) {
         let shares: Vec<&str> = row
             .split("  ")
             .filter_map(|cell| cell.trim().strip_suffix(" %"))
             .collect();
         match shares[..] {
-            [] => accidents.push((row.trim(), Vec::new())),
+            [] => tests.push((row.trim(), Vec::new())),
             [real, simulated] => {
                 let mark = if row.contains('≠') { "**" } else { "" };
-                let (_, cells) = accidents.last_mut().expect("an accident");
+                let (_, cells) = tests.last_mut().expect("an accident");
                 cells.push(format!("{mark}{real} ({simulated}){mark}"));
             }
             _ => panic!("{row}"),
         }
     }
-    (version, accidents)
+    (version, tests)
 }
 
-/// `cargo xtask calibrate haproxy` has it run that one again, and write the documents.
+/// With `LBSIM_REAL=haproxy`, which `cargo xtask calibrate haproxy` sets, this first reruns that
+/// proxy and then rewrites the documents.
 #[test]
-fn documents_have_the_table_of_all_accidents() {
+fn documents_have_the_table_of_all_failure_tests() {
     let (real, folder) = (
         std::env::var("LBSIM_REAL"),
         format!("{ROOT}/data/calibration/proxies"),
@@ -56,19 +60,24 @@ fn documents_have_the_table_of_all_accidents() {
         }
         fs::read_to_string(path).expect(name)
     });
-    let (versions, columns): (Vec<_>, Vec<_>) = printed.iter().map(|own| column(own)).unzip();
+    let (versions, columns): (Vec<_>, Vec<_>) = printed.iter().map(|output| column(output)).unzip();
     let mut rows = vec![format!(
         "| accident | {} |\n|---|{}",
         versions.join(" | "),
         "--:|".repeat(5)
     )];
-    for (accident, _) in columns.iter().max_by_key(|own| own.len()).expect("five") {
+    for (test, _) in columns
+        .iter()
+        .max_by_key(|column| column.len())
+        .expect("five")
+    {
         let cells = columns
             .iter()
-            .map(|own| own.iter().find(|(name, _)| name == accident));
-        let cells = cells.map(|own| own.map_or_else(String::new, |(_, cells)| cells.join(" → ")));
+            .map(|column| column.iter().find(|(name, _)| name == test));
+        let cells =
+            cells.map(|column| column.map_or_else(String::new, |(_, cells)| cells.join(" → ")));
         rows.push(format!(
-            "| {accident} | {} |",
+            "| {test} | {} |",
             cells.collect::<Vec<_>>().join(" | ")
         ));
     }

@@ -1,4 +1,4 @@
-//! Recorded requests in all formats.
+//! Tests that traces in every format are replayed.
 
 use std::fmt::Write;
 use std::fs;
@@ -10,12 +10,12 @@ use sim_core::document::tables::built_in;
 
 use crate::room::ROOT;
 
-/// The trace is added to this scenario, so that its keys are checked as in a file.
+/// The scenario to which each trace is added, so that its keys are validated as in a real file.
 const SCENARIO: &str = "name = \"trace\"\nduration = \"1s\"\n[[servers]]\ncount = 1\ncapacity = 1\n\
                         backlog = 0\nservice.constant = { mean = \"1ms\" }\n";
 
-/// Servers for a trace of prompts.
-const READERS: &str =
+/// The servers for a trace of LLM prompts.
+const LLM_SERVERS: &str =
     "[{ capacity = 1, memory.size = 1000000, tokens = { prefill = \"1/s\", step = \"1s\" } }]";
 
 fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
@@ -35,7 +35,7 @@ fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
         .iter()
         .any(|(key, value)| value == "\"mooncake\"" || key.ends_with(".prompt"))
     {
-        overrides.push(("servers".to_owned(), READERS.to_owned()));
+        overrides.push(("servers".to_owned(), LLM_SERVERS.to_owned()));
     }
     let scenario = Scenario::parse(SCENARIO, &overrides, &|_| Err(String::new()));
     match scenario.expect("possible settings").workload.arrivals {
@@ -44,7 +44,8 @@ fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
     }
 }
 
-/// One request a line: time, then work [us], key; or key, tokens of prompt and answer.
+/// Formats one request per line: the arrival in microseconds, then either the service time and the
+/// key, or the key and the prompt and output tokens.
 fn requests(traces: &Traces, file: &Path, config: &TraceConfig) -> Result<String, String> {
     let mut trace = traces.open(file, config)?;
     let us = |ns: u64| format!("{}.{:03}", ns / 1_000, ns % 1_000);
@@ -81,13 +82,13 @@ struct TraceCase {
     text: String,
 }
 
-/// Method: each entry of `tests/traces.toml` is a format with settings, and a trace. They cover
-/// windows, scales, late lines and seconds within which requests are spread, always in the same way. What is easily misread
-/// is read right, or the message names the setting that helps.
+/// Each entry of `tests/traces.toml` is a format, its settings and a trace. They cover windows,
+/// scaling, unordered lines and whole-second timestamps. An ambiguous trace must be read correctly
+/// or produce a message that names the setting to change.
 #[test]
 fn every_format_is_read() {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let mut found = String::new();
+    let mut snapshot = String::new();
     for TraceCase {
         format,
         settings,
@@ -100,16 +101,15 @@ fn every_format_is_read() {
         let traces = lbsim_analysis::traces();
         let rows = requests(&traces, file.path(), &config(file.path(), format, settings));
         let rows = rows.unwrap_or_else(|error| format!("error: {error}\n"));
-        found += &[title, "\n", &rows, &notes(&traces, file.path()), "\n"].concat();
+        snapshot += &[title, "\n", &rows, &notes(&traces, file.path()), "\n"].concat();
     }
     let path = file.path().to_string_lossy();
-    insta::assert_snapshot!("formats", found.replace(&*path, "FILE"));
+    insta::assert_snapshot!("formats", snapshot.replace(&*path, "FILE"));
 }
 
 /// The samples in `data/traces` have 240 requests each, 4 per second.
 #[test]
 fn every_sample_is_read() {
-    // Whether there is something to say of it.
     for (format, name, has_notes) in [
         ("access_log", "azure_functions_2021.csv", true),
         ("access_log", "access.log", true),

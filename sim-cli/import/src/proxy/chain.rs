@@ -1,4 +1,5 @@
-//! Proxies in front of the load balancers of a fleet: which configuration forwards to which, and the scenario of both.
+//! Two tiers of proxies: detects which configuration forwards to the other, and merges their
+//! scenarios.
 
 use sim_core::base::time::SECOND;
 use sim_core::document::tables::{at, set, take};
@@ -7,17 +8,21 @@ use toml::{Table, Value};
 use super::directives::time_ns;
 use super::yaml::{self, Node};
 use super::{Fleet, Server, host, rest};
-use crate::{Imported, NODES, groups};
+use crate::{Diagnostic, Imported, NODES_KEY, server_groups};
 
-/// A file with fleets, for people the name of the file, and the ports on which its program listens.
+/// A parsed configuration.
 pub struct Configuration {
+    /// The file name in messages.
     pub name: String,
-    pub fleets: Vec<Fleet>,
+    /// The upstreams that it defines.
+    pub upstreams: Vec<Fleet>,
+    /// The ports and Unix socket paths on which the proxy listens.
     ports: Vec<String>,
 }
 
-/// How long programs keep idle connections to servers: the directive, and its default [s]. NGINX keeps some if `keepalive` says so.
-const KEEP: [(&str, &str, u64); 5] = [
+/// How long each proxy keeps an idle connection to a server: the system, the directive, and its
+/// default in seconds. NGINX keeps connections only if `keepalive` is set.
+const UPSTREAM_IDLE_TIMEOUTS: [(&str, &str, u64); 5] = [
     ("nginx", "keepalive_timeout", 60),
     ("aws_alb", "idle_timeout.timeout_seconds", 60),
     (
@@ -32,17 +37,19 @@ const KEEP: [(&str, &str, u64); 5] = [
     ),
     ("caddy", "transport keepalive", 120),
 ];
-/// And when they close those of their clients.
-const CLOSE: [(&str, &str, u64); 4] = [
+/// How long each proxy keeps an idle connection from a client: the system, the directive, and its
+/// default in seconds.
+const CLIENT_IDLE_TIMEOUTS: [(&str, &str, u64); 4] = [
     ("nginx", "keepalive_timeout", 75),
     ("haproxy", "timeout http-keep-alive", 50),
     ("traefik", "idleTimeout", 180),
     ("caddy", "idle_timeout", 300),
 ];
-/// What a group of proxies has of its configuration. What it can do and how long it takes are those of any proxy.
-const OF_PROXIES: [&str; 6] = ["name", "count", "weight", "priority", "limit", "pre_stop"];
-/// Keys that a fleet behind has from the whole file.
-const OF_FILE: [&str; 6] = [
+/// The keys that a server group keeps if its servers are proxies. Concurrency and service time are
+/// dropped, so the defaults for proxies apply.
+const PROXY_GROUP_KEYS: [&str; 6] = ["name", "count", "weight", "priority", "limit", "pre_stop"];
+/// The keys that a scenario has only at its top level, not in a dependency.
+const TOP_LEVEL_KEYS: [&str; 6] = [
     "name",
     "duration",
     "warmup",
@@ -51,7 +58,8 @@ const OF_FILE: [&str; 6] = [
     "engine",
 ];
 
-/// Of `10.0.0.1:80`, `80` and `http://web`; or the path of a socket.
+/// Returns the port of an address such as `10.0.0.1:80`, `80` or `http://web`, or the path of a
+/// Unix socket. The default is 80.
 fn port(address: &str) -> &str {
     if let (true, Some(path)) = (address.starts_with("unix"), address.find('/')) {
         return &address[path..];
@@ -61,29 +69,32 @@ fn port(address: &str) -> &str {
         .unwrap_or("80")
 }
 
-/// `bind *:80` of HAProxy, `listen 80` of NGINX, and listeners of Envoy.
+/// Returns the listening ports in a configuration: HAProxy's `bind`, NGINX's `listen` and Envoy's
+/// listeners.
 fn ports(text: &str) -> Vec<String> {
     let statements = text.split(['\n', ';', '{', '}']).map(str::split_whitespace);
     let addresses = statements.filter_map(|mut words| {
         let is_bind = matches!(words.next()?, "bind" | "listen");
-        // A section of HAProxy begins with `listen` and a name.
-        let is_name = |address: &str| {
+        // In HAProxy, `listen` followed by a name starts a section.
+        let is_host_name = |address: &str| {
             address.starts_with(|c: char| c.is_alphabetic()) && !address.contains([':', '@'])
         };
-        words.next().filter(|address| is_bind && !is_name(address))
+        words
+            .next()
+            .filter(|address| is_bind && !is_host_name(address))
     });
     let mut ports: Vec<String> = addresses
         .flat_map(|all| all.split(','))
         .map(|address| port(address).to_owned())
         .collect();
     if text.contains("filter_chains") {
-        let of_listener =
+        let listener_port =
             |node: Node<'_>| node.text_of("address.socket_address.port_value").to_owned();
         let listeners = yaml::read(text, |documents| {
             let all = documents
                 .iter()
                 .flat_map(|document| document.with(&["filter_chains"]));
-            all.map(of_listener).collect::<Vec<_>>()
+            all.map(listener_port).collect::<Vec<_>>()
         });
         ports.extend(listeners.unwrap_or_default());
     }
@@ -91,29 +102,34 @@ fn ports(text: &str) -> Vec<String> {
 }
 
 impl Configuration {
-    pub fn new(name: String, fleets: Vec<Fleet>, text: &str) -> Self {
+    /// Creates a configuration from its `text` and the upstreams that were parsed from it.
+    pub fn new(name: String, upstreams: Vec<Fleet>, text: &str) -> Self {
         Self {
             name,
-            fleets,
+            upstreams,
             ports: ports(text),
         }
     }
 
-    /// The fleet whose servers are the proxies of the other one. Load balancers beside each other have the same servers.
-    fn forwarding(&self, to: &Self) -> Option<&Fleet> {
-        let servers = || to.fleets.iter().flat_map(|fleet| &fleet.servers);
+    /// Returns the upstream whose servers are the proxies that `to` configures. A server that `to`
+    /// also lists is a shared backend, not a proxy.
+    fn upstream_forwarding_to(&self, to: &Self) -> Option<&Fleet> {
+        let servers = || to.upstreams.iter().flat_map(|upstream| &upstream.servers);
         let is_proxy = |server: &Server| {
-            to.ports.iter().any(|own| own == port(server.address()))
+            to.ports
+                .iter()
+                .any(|listening| listening == port(server.address()))
                 && servers().all(|other| other.address() != server.address())
         };
-        self.fleets
+        self.upstreams
             .iter()
-            .find(|fleet| !fleet.servers.is_empty() && fleet.servers.iter().all(is_proxy))
+            .find(|upstream| !upstream.servers.is_empty() && upstream.servers.iter().all(is_proxy))
     }
 
-    /// The one behind, with the other in front of it: in which order they come does not matter.
-    pub fn joined(mut all: Vec<Self>) -> Result<Option<Self>, String> {
-        let [one, other] = &all[..] else {
+    /// Combines up to two configurations, given in any order. Returns that of the back tier, with
+    /// the other one attached to its upstreams as their front tier.
+    pub fn join_tiers(mut all: Vec<Self>) -> Result<Option<Self>, String> {
+        let [first, second] = &all[..] else {
             let problem = "these are more than two configurations: import one at a time";
             return if all.len() > 2 {
                 Err(problem.to_owned())
@@ -121,17 +137,19 @@ impl Configuration {
                 Ok(all.pop())
             };
         };
-        let found = one.forwarding(other).map(|front| (front, 1));
-        let Some((front, behind)) = found.or_else(|| Some((other.forwarding(one)?, 0))) else {
+        let first_in_front = first.upstream_forwarding_to(second).map(|front| (front, 1));
+        let Some((front, behind)) =
+            first_in_front.or_else(|| Some((second.upstream_forwarding_to(first)?, 0)))
+        else {
             return Err(format!(
                 "{} and {}: neither forwards to a port on which the other listens: correct the ports, or import one at a time",
-                one.name, other.name
+                first.name, second.name
             ));
         };
         let front = front.clone();
         let mut behind = all.swap_remove(behind);
-        for fleet in &mut behind.fleets {
-            fleet.put_behind(front.clone());
+        for upstream in &mut behind.upstreams {
+            upstream.put_behind(front.clone());
         }
         Ok(Some(behind))
     }
@@ -146,52 +164,57 @@ impl Server {
         }
     }
 
-    /// Whether it is known by a name: its DNS answer may have any number of addresses.
-    pub(super) fn is_name(&self) -> bool {
+    /// Returns whether this entry is a host name, which DNS may resolve to any number of servers.
+    pub(super) fn is_host_name(&self) -> bool {
         let name = host(self.address()).split(':').next().unwrap_or_default();
         self.count == 1 && name != "localhost" && name.contains(|c: char| c.is_ascii_alphabetic())
     }
 }
 
 impl Fleet {
-    /// The proxies in front of it.
-    pub(super) fn in_front(&self) -> Result<Option<Imported>, String> {
+    /// Builds the scenario of the front tier, if there is one. Warns if the idle timeouts of the
+    /// two tiers race.
+    pub(super) fn import_front_tier(&self) -> Result<Option<Imported>, Diagnostic> {
         let Some(front) = &self.front else {
             return Ok(None);
         };
-        let mut imported = front.imported()?;
-        let keeps = front.system != "nginx" || front.says("keepalive").is_some();
-        if let (Some(kept_s), Some(closed_s)) = (front.idle_s(&KEEP), self.idle_s(&CLOSE))
-            && keeps
+        let mut imported = front.to_scenario()?;
+        let keeps = front.system != "nginx" || front.arguments_of("keepalive").is_some();
+        if let (Some(kept_s), Some(closed_s)) = (
+            front.idle_s(&UPSTREAM_IDLE_TIMEOUTS),
+            self.idle_s(&CLIENT_IDLE_TIMEOUTS),
+        ) && keeps
             && closed_s <= kept_s
         {
             imported.open.push(format!(
                 "{} closes idle connections after {closed_s} s, and {} keeps them for {kept_s} s: a request that meets the \
                  end gets a 502 now and then; let {0} keep them longer",
                 self.name, front.name
-            ));
+            ).into());
         }
         Ok(Some(imported))
     }
 
-    /// The last one counts.
-    pub(super) fn says(&self, directive: &str) -> Option<&str> {
+    /// Returns the arguments of the last occurrence of `directive`, which is the one that applies.
+    pub(super) fn arguments_of(&self, directive: &str) -> Option<&str> {
         self.directives
             .iter()
             .rev()
-            .find_map(|one| rest(&one.text, directive))
+            .find_map(|candidate| rest(&candidate.text, directive))
     }
 
+    /// Returns the idle timeout in seconds, or `None` if `rows` has no entry for this system.
     fn idle_s(&self, rows: &[(&str, &str, u64)]) -> Option<u64> {
-        let (system, directive, usual_s) = rows.iter().find(|row| row.0 == self.system)?;
-        let said = self
-            .says(directive)
+        let (system, directive, default_s) = rows.iter().find(|row| row.0 == self.system)?;
+        let configured_ns = self
+            .arguments_of(directive)
             .and_then(|text| time_ns(text.split(' ').next()?, system));
-        Some(said.map_or(*usual_s, |ns| ns / SECOND))
+        Some(configured_ns.map_or(*default_s, |ns| ns / SECOND))
     }
 
+    /// Attaches `front` as the front tier of this upstream.
     pub(super) fn put_behind(&mut self, front: Self) {
-        // Each proxy sends to all zones.
+        // Every proxy of a chain sends to all zones.
         self.servers
             .iter_mut()
             .for_each(|server| server.zone.clear());
@@ -199,99 +222,99 @@ impl Fleet {
     }
 }
 
-/// Moves what a fleet behind cannot have to the settings of the file.
-fn give_to_file(behind: &mut Table, file: &mut Table, name: &str) {
-    for key in OF_FILE {
-        file.extend(behind.remove(key).map(|value| (key.to_owned(), value)));
+/// Moves the settings that a dependency cannot have to the top level of the scenario. `name` is the
+/// name of the dependency.
+fn move_to_top_level(dependency: &mut Table, top_level: &mut Table, name: &str) {
+    for key in TOP_LEVEL_KEYS {
+        top_level.extend(dependency.remove(key).map(|value| (key.to_owned(), value)));
     }
-    if let Some(arrivals) = take(behind, "workload.arrivals") {
-        take(file, "workload.arrivals");
-        set(file, "workload.arrivals", &arrivals.to_string());
-        // Recorded times are those of the servers behind, which have them on the mean.
-        take(file, "workload.arrivals.trace.service");
+    if let Some(arrivals) = take(dependency, "workload.arrivals") {
+        take(top_level, "workload.arrivals");
+        set(top_level, "workload.arrivals", &arrivals.to_string());
+        // The logged service times belong to the dependency, whose distribution was fitted to them.
+        take(top_level, "workload.arrivals.trace.service");
     }
-    let accidents = |of: &mut Table| match take(of, "drill.accidents") {
-        Some(Value::Array(accidents)) => accidents,
+    let tests = |settings: &mut Table| match take(settings, "drill.accidents") {
+        Some(Value::Array(tests)) => tests,
         _ => Vec::new(),
     };
-    let (mut all, mut own) = (accidents(file), accidents(behind));
-    for accident in own.iter_mut().filter_map(Value::as_table_mut) {
-        accident.insert("fleet".to_owned(), name.into());
+    let (mut all, mut nested) = (tests(top_level), tests(dependency));
+    for test in nested.iter_mut().filter_map(Value::as_table_mut) {
+        test.insert("fleet".to_owned(), name.into());
     }
-    all.append(&mut own);
+    all.append(&mut nested);
     if !all.is_empty() {
-        set(file, "drill.accidents", &Value::from(all).to_string());
+        set(top_level, "drill.accidents", &Value::from(all).to_string());
     }
     for key in ["workload.sessions", "nodes"] {
-        take(behind, key);
+        take(dependency, key);
     }
-    behind.retain(|_, value| value.as_table().is_none_or(|table| !table.is_empty()));
+    dependency.retain(|_, value| value.as_table().is_none_or(|table| !table.is_empty()));
 }
 
 impl Imported {
-    /// The whole way of a request: the proxies `in_front` call this fleet, whose keys go to a table of their own.
-    #[must_use]
-    pub fn behind(mut self, in_front: Self) -> Self {
+    /// Returns the scenario of both tiers: `front` at the top level, calling `self` as a
+    /// dependency.
+    pub(crate) fn with_front_tier(mut self, front: Self) -> Self {
         let Self {
             mut settings,
-            mut found,
-            mut open,
-            mut guessed,
+            found: mut notes,
+            open: mut warnings,
+            guessed: mut assumptions,
             ..
-        } = in_front;
-        let is_lost = |line: &mut String| {
-            ["servers.autoscale", "servers.liveness"]
-                .iter()
-                .any(|key| line.contains(key))
+        } = front;
+        // These keys are not among `PROXY_GROUP_KEYS`, so they are dropped below.
+        let is_dropped = |note: &mut Diagnostic| {
+            note.is_about("servers.autoscale") || note.is_about("servers.liveness")
         };
-        if found.extract_if(.., is_lost).count() > 0 {
-            open.push(
+        if notes.extract_if(.., is_dropped).count() > 0 {
+            warnings.push(
                 "proxies in front have neither their autoscaler nor their liveness probe here"
-                    .to_owned(),
+                    .into(),
             );
         }
-        for line in found
-            .iter_mut()
-            .chain(&mut open)
-            .filter(|line| line.contains("line "))
-        {
-            line.insert_str(0, "in front, ");
+        // A bare line number could refer to either configuration.
+        for diagnostic in notes.iter_mut().chain(&mut warnings) {
+            if diagnostic.has_line_without_file() {
+                *diagnostic = Diagnostic::from("in front, ").then(std::mem::take(diagnostic));
+            }
         }
         let name = self.settings["name"]
             .as_str()
             .unwrap_or_default()
             .replace('.', "-");
         if take(&mut self.settings, "sticky").is_some() {
-            open.push("sticky: clients are not tied to servers behind proxies".to_owned());
+            warnings.push("sticky: clients are not tied to servers behind proxies".into());
         }
-        give_to_file(&mut self.settings, &mut settings, &name);
-        for group in groups(&mut settings) {
-            group.retain(|key, _| OF_PROXIES.contains(&key));
+        move_to_top_level(&mut self.settings, &mut settings, &name);
+        for group in server_groups(&mut settings) {
+            group.retain(|key, _| PROXY_GROUP_KEYS.contains(&key));
             group.insert("calls".to_owned(), name.as_str().into());
         }
-        guessed.retain(|(key, _)| *key == NODES);
-        self.guessed.retain(|(key, _)| *key != NODES);
-        found.append(&mut self.found);
-        open.append(&mut self.open);
-        guessed.append(&mut self.guessed);
+        assumptions.retain(|assumption| assumption.key == NODES_KEY);
+        self.remove_assumption(NODES_KEY);
+        notes.append(&mut self.found);
+        warnings.append(&mut self.open);
+        assumptions.append(&mut self.guessed);
         let behind = Table::from_iter([(name, self.settings.into())]);
         settings.insert("fleet".to_owned(), behind.into());
         Self {
             settings,
-            found,
-            open,
-            guessed,
+            found: notes,
+            open: warnings,
+            guessed: assumptions,
             fitted: self.fitted,
         }
     }
 
-    /// The key of a guess. If the first servers are proxies, `servers.N` are those behind.
-    pub fn key(&self, guess: &str) -> String {
-        let behind = at(&self.settings, "servers.0.calls").and_then(Value::as_str);
-        let behind = behind.filter(|_| guess.starts_with("servers.N."));
-        behind.map_or_else(
-            || guess.to_owned(),
-            |fleet| format!("fleet.{fleet}.{guess}"),
+    /// Returns the full scenario key of an assumption. If there is a front tier, `servers.N` refers
+    /// to the servers of the dependency.
+    pub fn key(&self, key: &str) -> String {
+        let dependency = at(&self.settings, "servers.0.calls").and_then(Value::as_str);
+        let dependency = dependency.filter(|_| key.starts_with("servers.N."));
+        dependency.map_or_else(
+            || key.to_owned(),
+            |upstream| format!("fleet.{upstream}.{key}"),
         )
     }
 }

@@ -1,4 +1,4 @@
-//! What directives mean for a scenario, by `directives.txt`.
+//! Maps directives to scenario settings, using the table in `directives.txt`.
 
 use sim_core::base::time::Nanos;
 use sim_core::document::tables::{at, set, take};
@@ -6,38 +6,51 @@ use sim_core::document::units::{format_duration, parse_duration};
 use sim_core::model::failure::FailureKind;
 use toml::Table;
 
-use super::notes::Notes;
+use super::report::DirectiveReport;
 use super::{Directive, rest};
 
 const DIRECTIVES: &str = include_str!("directives.txt");
 
+/// One directive of `directives.txt`.
 struct Row {
     directive: &'static str,
-    /// `key = VALUE; key = VALUE`
+    /// `key = VALUE; key = VALUE`, [`IGNORED`], [`READ`], or empty.
     effects: &'static str,
-    /// Why there are none.
+    /// A remark for the user, such as why the directive is not modeled. May be empty.
     reason: &'static str,
 }
 
-/// The effects of directives that have nothing to do with balancing.
+/// Marks a directive that is unrelated to load balancing.
 const IGNORED: &str = "ignored";
-/// Of those that the reader of the file has used.
+/// Marks a directive that the parser has already taken into account.
 const READ: &str = "read";
 
-pub struct Directives {
-    rows: Vec<Row>,
-    system: &'static str,
-    /// What the system does in its usual configuration.
-    usual: Table,
+/// Whether directives take effect in the scenario.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// The directives are translated into settings.
+    Applied,
+    /// The directives are only reported, such as those of a second route.
+    Unapplied,
 }
 
-/// A key of a scenario and its value in TOML.
+/// The rows of `directives.txt` for one load balancer.
+pub struct DirectiveTable {
+    rows: Vec<Row>,
+    system: &'static str,
+    /// The settings of the load balancer in its typical configuration.
+    defaults: Table,
+}
+
+/// An assignment to a scenario key that a directive causes.
 #[derive(Clone, Debug)]
 pub struct Effect {
     rank: Rank,
+    /// The dotted scenario key.
     pub key: &'static str,
+    /// The value in TOML syntax.
     value: String,
-    /// The directive, if the value is one of the file.
+    /// The directive, if the value comes from its arguments.
     source: Option<Directive>,
 }
 
@@ -48,8 +61,9 @@ impl PartialEq for Effect {
 }
 
 impl Effect {
-    /// Tells people of it, as far as it holds. `settings`: those of the load balancer, with `servers` for each group.
-    pub fn announce(&self, settings: &[Table], notes: &mut Notes) {
+    /// Reports the effect if it reached the scenario, or as ineffective if its key was dropped.
+    /// `settings` are the final tables of the server groups, the load balancer and the scenario.
+    pub fn report_to(&self, settings: &[Table], report: &mut DirectiveReport) {
         let Self {
             key,
             value,
@@ -59,17 +73,17 @@ impl Effect {
         else {
             return;
         };
-        let mut own = Table::new();
-        set(&mut own, key, value);
+        let mut expected = Table::new();
+        set(&mut expected, key, value);
         let mut values = settings
             .iter()
             .filter_map(|settings| at(settings, key))
             .peekable();
-        if values.peek().is_none() && self.rank == Rank::Said {
-            notes.idle.add(*line, text.clone());
-        } else if values.any(|value| Some(value) == at(&own, key)) {
+        if values.peek().is_none() && self.rank == Rank::Explicit {
+            report.ineffective.add(*line, text.clone());
+        } else if values.any(|value| Some(value) == at(&expected, key)) {
             let is_long = value.starts_with(['[', '{']);
-            let said = if is_long {
+            let outcome = if is_long {
                 format!("see {key}")
             } else {
                 format!("{key} = {value}")
@@ -78,17 +92,22 @@ impl Effect {
                 .strip_suffix(&**value)
                 .filter(|_| is_long)
                 .unwrap_or(text);
-            notes.found.add(*line, format!("`{}`: {said}", text.trim()));
+            report
+                .notes
+                .add_about(*line, format!("`{}`: {outcome}", text.trim()), vec![*key]);
         }
     }
 }
 
-/// Higher ones win.
+/// The precedence of an effect. A later variant overrides an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    Usual,
-    Unless,
-    Said,
+    /// `key = USUAL`: the value of the typical configuration.
+    Default,
+    /// `key? = VALUE`: applies unless another directive sets the key.
+    Fallback,
+    /// `key = VALUE`.
+    Explicit,
 }
 
 fn rows(section: &str) -> impl Iterator<Item = Row> {
@@ -110,7 +129,7 @@ fn rows(section: &str) -> impl Iterator<Item = Row> {
         })
 }
 
-/// The section of `directives.txt` for a system. Meshes use the objects of Kubernetes.
+/// Returns the section of `directives.txt` for a system. Service meshes use that of Kubernetes.
 fn section(system: &str) -> &str {
     if matches!(system, "istio" | "linkerd") {
         "kubernetes"
@@ -119,8 +138,9 @@ fn section(system: &str) -> &str {
     }
 }
 
-/// The name of the directive that a line of a configuration starts with, if `directives.txt` has
-/// that name. `words` are the words of the line. The result never includes an argument.
+/// Returns the name of the directive that a configuration line starts with, if
+/// `directives.txt` has that name. `words` are the words of the line. The result never includes an
+/// argument.
 pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Option<String> {
     /// HAProxy keywords whose second word is part of the name, as in `option httplog`.
     const GROUPS: [&str; 4] = ["option", "timeout", "http-request", "no"];
@@ -163,8 +183,19 @@ impl Row {
         self.effects.contains(" = ")
     }
 
-    /// Tells people what the table says of a directive, which it calls as they do.
-    fn remark(&self, line: usize, text: &str, notes: &mut Notes) {
+    /// Returns the scenario keys that the row sets.
+    fn keys(&self) -> Vec<&'static str> {
+        let assignments = self
+            .effects
+            .split("; ")
+            .filter_map(|effect| effect.split_once(" = "));
+        assignments
+            .map(|(key, _)| key.trim_end_matches('?'))
+            .collect()
+    }
+
+    /// Reports the remark of this row, if it has one. The directive is spelled as in `text`.
+    fn remark(&self, line: usize, text: &str, report: &mut DirectiveReport) {
         let words = text
             .split_inclusive([' ', '.'])
             .take(self.directive.split([' ', '.']).count());
@@ -172,17 +203,20 @@ impl Row {
         let (name, reason) = (words.trim_end_matches([' ', '.']), self.reason);
         match self.effects {
             _ if reason.is_empty() => {}
-            READ => notes
-                .found
+            READ => report
+                .notes
                 .add(line, format!("`{:.120}`: {reason}", text.trim())),
-            "" => notes
-                .open
+            "" => report
+                .warnings
                 .add(line, format!("`{name:.120}` is not modelled: {reason}")),
-            _ => notes.open.add(line, format!("`{name:.120}`: {reason}")),
+            _ => report
+                .warnings
+                .add_about(line, format!("`{name:.120}`: {reason}"), self.keys()),
         }
     }
 
-    /// Whether it says all about a directive that it fits: a table with effects may hold keys that have others.
+    /// Returns whether this row fully describes the matching directive `text`. A row that sets keys
+    /// does not describe the directives nested below it.
     fn covers(&self, text: &str) -> bool {
         let depth = |text: &str| {
             text.split(' ')
@@ -195,22 +229,23 @@ impl Row {
     }
 }
 
-impl Directives {
-    pub fn of(system: &'static str, usual: Table) -> Self {
+impl DirectiveTable {
+    /// Loads the rows for `system`, whose typical settings are `defaults`.
+    pub fn new(system: &'static str, defaults: Table) -> Self {
         Self {
             rows: rows(section(system)).collect(),
             system,
-            usual,
+            defaults,
         }
     }
 
-    /// For servers of which another program says more.
-    pub fn add(&mut self, other: Self) {
+    /// Adds the rows of a second system that configures the same servers, and adopts its defaults.
+    pub fn extend(&mut self, other: Self) {
         self.rows.extend(other.rows);
-        self.usual = other.usual;
+        self.defaults = other.defaults;
     }
 
-    /// The longest one that fits, and what the directive says behind it.
+    /// Returns the longest row that matches `text`, and the arguments that follow it.
     fn row<'t>(&self, text: &'t str) -> Option<(&Row, &'t str)> {
         let fitting = self
             .rows
@@ -219,10 +254,12 @@ impl Directives {
         fitting.max_by_key(|(row, _)| row.directive.len())
     }
 
-    /// Tells people what has no effect: directives without a row, or all that matter if they do not count in their place.
-    pub fn explain(&self, directives: &[Directive], do_count: bool, notes: &mut Notes) {
-        // What is within a table that is named needs no name.
-        let mut named = "";
+    /// Reports the directives that are ignored, unread or not modeled, and the remarks of their
+    /// rows. With [`Scope::Unapplied`], a directive that would set a key counts as unread.
+    pub fn explain(&self, directives: &[Directive], scope: Scope, report: &mut DirectiveReport) {
+        let is_applied = scope == Scope::Applied;
+        // Once a table is reported, the keys within it are not.
+        let mut reported_table = "";
         for (number, Directive { line, text }) in directives.iter().enumerate() {
             let (key, value) = text.split_once(' ').unwrap_or((text, ""));
             let is_within = |outer: &str, text: &str| {
@@ -243,22 +280,22 @@ impl Directives {
             match self.row(text).map(|(row, _)| row) {
                 Some(row) if row.effects == IGNORED => {
                     let length = row.directive.split(' ').count();
-                    if !is_within(named, text) {
-                        named = key;
-                        notes
+                    if !is_within(reported_table, text) {
+                        reported_table = key;
+                        report
                             .ignored
                             .add(*line, format!("{:.80}", name(length).trim()));
                     }
                 }
-                Some(row) if !row.has_keys() || do_count && row.covers(text) => {
-                    row.remark(*line, text, notes);
+                Some(row) if !row.has_keys() || is_applied && row.covers(text) => {
+                    row.remark(*line, text, report);
                 }
-                _ if is_within(named, text) => {}
-                _ if value.is_empty() && (is_table || do_count) && is_known() => {}
+                _ if is_within(reported_table, text) => {}
+                _ if value.is_empty() && (is_table || is_applied) && is_known() => {}
                 _ => {
-                    named = key;
+                    reported_table = key;
                     let words = if is_known() { 2 } else { 1 };
-                    notes
+                    report
                         .unread
                         .add(*line, format!("{:.120}", name(words).trim()));
                 }
@@ -266,64 +303,67 @@ impl Directives {
         }
     }
 
-    /// `notes` get what lbsim has no place for.
-    pub fn effects(&self, directives: &[Directive], notes: &mut Notes) -> Vec<Effect> {
-        self.explain(directives, true, notes);
+    /// Returns the effects of `directives`, and reports those that cannot be translated.
+    pub fn effects(&self, directives: &[Directive], report: &mut DirectiveReport) -> Vec<Effect> {
+        self.explain(directives, Scope::Applied, report);
         let mut effects = Vec::new();
         for directive in directives {
             let Directive { line, text } = directive;
-            let Some((row, given)) = self.row(text) else {
+            let Some((row, arguments)) = self.row(text) else {
                 continue;
             };
-            let open = &mut notes.open;
+            let warnings = &mut report.warnings;
             for effect in row.effects.split("; ").filter(|_| row.has_keys()) {
                 let (key, form) = effect
                     .split_once(" = ")
                     .expect("an effect is `key = VALUE`");
-                let is_given = form.chars().all(|c| c.is_ascii_uppercase()) && form != "USUAL";
-                if given.is_empty() && is_given {
+                let uses_arguments =
+                    form.chars().all(|c| c.is_ascii_uppercase()) && form != "USUAL";
+                if arguments.is_empty() && uses_arguments {
                     continue;
                 }
                 if form == "FAILURES" {
-                    for reason in kinds(given)
+                    for reason in failure_rows(arguments)
                         .map(|row| row.reason)
                         .filter(|it| !it.is_empty())
                     {
-                        open.add(*line, format!("`{}` {reason}", row.directive));
+                        warnings.add(*line, format!("`{}` {reason}", row.directive));
                     }
                 }
-                let Some(effect) = self.effect(key, form, given) else {
-                    open.add(
+                let Some(effect) = self.effect(key, form, arguments) else {
+                    warnings.add(
                         *line,
                         format!("`{}` has no value for {key}: set it", row.directive),
                     );
                     continue;
                 };
-                let source = is_given.then(|| directive.clone());
+                let source = uses_arguments.then(|| directive.clone());
                 effects.push(Effect { source, ..effect });
             }
         }
         effects
     }
 
-    fn effect(&self, key: &'static str, form: &str, given: &str) -> Option<Effect> {
-        let first = given.split([' ', ',']).next().unwrap_or_default();
+    /// Evaluates the assignment `key = form` with the directive's `arguments`. Returns `None` if
+    /// they do not have that form.
+    fn effect(&self, key: &'static str, form: &str, arguments: &str) -> Option<Effect> {
+        let first = arguments.split([' ', ',']).next().unwrap_or_default();
         let count = || first.parse::<u32>().ok();
-        let part = |of: f64| {
+        let divided_by = |divisor: f64| {
             let number = first
                 .parse::<f64>()
                 .ok()
                 .filter(|number| number.is_finite());
-            number.map(|number| format!("{:?}", number / of))
+            number.map(|number| format!("{:?}", number / divisor))
         };
         let time = |times: u64| {
             let ns = time_ns(first, self.system).filter(|ns| *ns > 0)?;
             Some(format!("\"{}\"", format_duration(ns.saturating_mul(times))))
         };
         let (key, rank) = match (key.strip_suffix('?'), form) {
-            (_, "USUAL") => (key, Rank::Usual),
-            (Some(key), _) => (key, Rank::Unless),
-            (None, _) => (key, Rank::Said),
+            (_, "USUAL") => (key, Rank::Default),
+            (Some(key), _) => (key, Rank::Fallback),
+            (None, _) => (key, Rank::Explicit),
         };
         let value = match form {
             "TIME" => time(1)?,
@@ -332,13 +372,13 @@ impl Directives {
             "SLOTS" => count()?.min(u16::MAX.into()).to_string(),
             "HALF" => (count()? / 2).to_string(),
             "TRIES" => count()?.saturating_sub(1).to_string(),
-            "NUMBER" => part(1.0)?,
-            "PERCENT" => part(100.0)?,
-            "THOUSANDTHS" => part(1_000.0)?,
+            "NUMBER" => divided_by(1.0)?,
+            "PERCENT" => divided_by(100.0)?,
+            "THOUSANDTHS" => divided_by(1_000.0)?,
             "SHARE" => format!("\"{}%\"", count()?),
-            "ITSELF" => given.to_owned(),
-            "FAILURES" => failures(given),
-            "USUAL" => at(&self.usual, key)?.to_string(),
+            "ITSELF" => arguments.to_owned(),
+            "FAILURES" => failures(arguments),
+            "USUAL" => at(&self.defaults, key)?.to_string(),
             value => value.to_owned(),
         };
         Some(Effect {
@@ -350,40 +390,46 @@ impl Directives {
     }
 }
 
-/// Of `30s`, or of `30` in the unit of the system.
+/// Parses a duration such as `30s`. A bare number is in milliseconds for HAProxy and in seconds
+/// otherwise.
 pub fn time_ns(text: &str, system: &str) -> Option<Nanos> {
-    let usual = if system == "haproxy" { "ms" } else { "s" };
+    let default_unit = if system == "haproxy" { "ms" } else { "s" };
     let unit = if text.ends_with(|c: char| c.is_ascii_digit()) {
-        usual
+        default_unit
     } else {
         ""
     };
     parse_duration(&format!("{text}{unit}")).ok()
 }
 
-/// What is retried, by the rows of the words in `given`.
-fn kinds(given: &str) -> impl Iterator<Item = Row> {
-    rows("failures").filter(|row| given.split([' ', ',']).any(|word| word == row.directive))
+/// Returns the rows of the `[failures]` section for the retry conditions in `arguments`.
+fn failure_rows(arguments: &str) -> impl Iterator<Item = Row> {
+    rows("failures").filter(|row| {
+        arguments
+            .split([' ', ','])
+            .any(|word| word == row.directive)
+    })
 }
 
-fn failures(given: &str) -> String {
-    let meant: Vec<&str> = kinds(given)
+/// Translates retry conditions into a TOML array of failure kinds.
+fn failures(arguments: &str) -> String {
+    let selected: Vec<&str> = failure_rows(arguments)
         .flat_map(|row| row.effects.split(' '))
         .collect();
-    let kinds = FailureKind::WORDS
+    let failure_rows = FailureKind::WORDS
         .iter()
-        .filter(|kind| meant.contains(kind));
-    format!("{:?}", kinds.collect::<Vec<_>>())
+        .filter(|kind| selected.contains(kind));
+    format!("{:?}", failure_rows.collect::<Vec<_>>())
 }
 
-/// Lays effects over settings.
+/// Applies `effects` to `settings` in order of rank. Within a rank, the last one wins.
 pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
     effects.sort_by_key(|effect| effect.rank);
     for Effect {
         rank, key, value, ..
     } in effects
     {
-        if rank == Rank::Usual {
+        if rank == Rank::Default {
             take(settings, key);
         }
         set(settings, key, &value);
@@ -394,10 +440,10 @@ pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
 mod tests {
     use sim_core::config::Scenario;
 
-    use super::super::{Fleet, Server, fleet};
+    use super::super::{Fleet, Server, imported};
     use super::*;
 
-    /// Directives without which others have no effect.
+    /// For each system, the directives that others need in order to have an effect.
     const CONTEXTS: [(&str, &[&str]); 6] = [
         (
             "haproxy",
@@ -428,9 +474,10 @@ mod tests {
         ("traefik", &["service.load_balancer.health_check"]),
         ("caddy", &["health_uri /", "fail_duration 1s"]),
     ];
-    /// A short time, all of something, a prime number, a large one, an accident.
+    /// Arguments to try: a short time, a full percentage, a prime, a large number and a failure
+    /// test.
     const VALUES: [&str; 5] = ["1", "100", "101", "5000", "[{ name = 'a' }]"];
-    /// Some parameters are for one policy.
+    /// Policies to try, because some parameters are valid for only one.
     const POLICIES: [&str; 7] = [
         "",
         "cluster.lb_policy ClientSideWeightedRoundRobin",
@@ -442,9 +489,9 @@ mod tests {
     ];
 
     #[test]
-    fn every_row_gives_a_possible_scenario() {
+    fn every_row_can_produce_a_valid_scenario() {
         for (system, context) in CONTEXTS {
-            let rows = Directives::of(system, Table::new()).rows.into_iter();
+            let rows = DirectiveTable::new(system, Table::new()).rows.into_iter();
             for Row {
                 directive, effects, ..
             } in rows.filter(Row::has_keys)
@@ -462,12 +509,12 @@ mod tests {
                         directives,
                         ..Server::default()
                     }];
-                    let fleet = Fleet {
+                    let upstream = Fleet {
                         system,
                         servers,
                         ..Fleet::default()
                     };
-                    let settings = fleet::imported(&[fleet], None)
+                    let settings = imported(&[upstream], None)
                         .expect("a fleet")
                         .settings
                         .to_string();

@@ -1,58 +1,67 @@
-//! Writes advice into the user's own configuration: which of its lines change, and what they become.
+//! Turns a recommendation into edits of the user's own configuration file.
 
 use std::ops::Range;
 
 use super::directives::known_name;
 use super::yaml::{self, Node};
 use super::{Fleet, chosen, read, rest};
-use crate::usable_name;
+use crate::sanitize_name;
 
-/// Of NGINX: an `upstream` has one of them.
+/// The NGINX directives that select an algorithm. An `upstream` has at most one.
 const METHODS: [&str; 5] = ["least_conn", "random", "hash", "ip_hash", "least_time"];
 
 /// Envoy's list of the requests that may be retried. It is replaced as a whole: a leftover item or
 /// `invert_match` would allow POST requests.
 const RETRY_GUARD: &str = "retriable_request_headers";
 
-/// A configuration, and the fleet in it that a scenario is about.
+/// A configuration file, and the upstream in it that a scenario simulates.
 #[derive(Clone, Debug)]
 pub struct Configured {
-    /// The file, as the user calls it.
+    /// The file name as the user gave it.
     pub name: String,
     lines: Vec<String>,
-    fleet: Fleet,
+    upstream: Fleet,
 }
 
-/// A line to write, and its place: `spot` and `path` of the drill's `changes.toml`.
+/// A directive to write, and where it belongs. The fields mirror those of the drill's
+/// `changes.toml`.
 #[derive(Clone, Copy)]
 pub struct Advice<'a> {
+    /// The directive in the proxy's own syntax.
     pub text: &'a str,
+    /// The kind of section or block that it belongs in, such as `backend` or `location`.
     pub spot: &'a str,
+    /// For YAML, the dotted path of the mapping that it belongs in. Otherwise empty.
     pub path: &'a str,
 }
 
-/// These lines of a file, counted from 1, become a text. Without any, it is added before the first one.
+/// A replacement of a range of lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {
+    /// The lines to replace, counted from 1. An empty range inserts before its start.
     pub lines: Range<usize>,
+    /// The new lines, without a trailing newline.
     pub text: String,
 }
 
 impl Configured {
-    /// `None`: the text has no fleet that a scenario of this name is about.
+    /// Parses `text` and selects the upstream of the scenario named `scenario`. Returns `None` if
+    /// there is no such upstream or if it has a front tier.
     pub fn new(name: String, text: &str, scenario: &str) -> Option<Self> {
-        let mut fleets = read(text)?.ok()?;
-        fleets.retain(|fleet| usable_name(&fleet.name) == scenario && fleet.front.is_none());
-        let fleet = chosen(&fleets, None)?.clone();
+        let mut upstreams = read(text)?.ok()?;
+        upstreams.retain(|upstream| {
+            sanitize_name(&upstream.name) == scenario && upstream.front.is_none()
+        });
+        let upstream = chosen(&upstreams, None)?.clone();
         Some(Self {
             name,
             lines: text.lines().map(str::to_owned).collect(),
-            fleet,
+            upstream,
         })
     }
 
-    /// The numbers of the lines that `other` does not have, counted from 1. Comments and blank
-    /// lines are skipped. The text stays private because it may hold a secret.
+    /// Returns the numbers of the lines that `other` does not have, counted from 1. Comments and
+    /// blank lines are skipped. The text stays private because it may hold a secret.
     pub fn lines_not_in(&self, other: &Self) -> Vec<usize> {
         let mut others: Vec<&str> = other.lines.iter().map(|line| line.trim()).collect();
         let is_new = |number: &usize| {
@@ -66,40 +75,51 @@ impl Configured {
         (1..=self.lines.len()).filter(is_new).collect()
     }
 
-    /// The name of the directive on a line, counted from 1, without any of its arguments.
+    /// Returns the name of the directive on a line, counted from 1, without any of its arguments.
     ///
     /// Returns `None` unless the line starts with a name that lbsim knows for this proxy. Any other
     /// word could be a secret: a line of a private key, a key of an NGINX `map`, or a list item.
     pub fn directive_name(&self, number: usize) -> Option<String> {
         let line = self.code(number).trim_start_matches(['-', ' ']);
         let words: Vec<&str> = line.split([' ', '\t', ':', ';']).collect();
-        known_name(self.fleet.system, self.fleet.is_behind_ingress(), &words)
+        known_name(
+            self.upstream.system,
+            self.upstream.is_behind_ingress(),
+            &words,
+        )
     }
 
-    /// Whether the fleet has the same settings without a line, counted from 1.
+    /// Returns whether removing a line, counted from 1, leaves the imported settings unchanged.
     pub fn ignores(&self, number: usize) -> bool {
         let settings = |left_out: usize| {
-            let lines = (1..).zip(&self.lines).filter(|(own, _)| *own != left_out);
+            let lines = (1..)
+                .zip(&self.lines)
+                .filter(|(index, _)| *index != left_out);
             let text: Vec<&str> = lines.map(|(_, line)| line.as_str()).collect();
-            let fleets = read(&text.join("\n"))?.ok()?;
-            let fleet = fleets.iter().find(|own| own.name == self.fleet.name)?;
-            Some(fleet.imported().ok()?.settings)
+            let upstreams = read(&text.join("\n"))?.ok()?;
+            let upstream = upstreams
+                .iter()
+                .find(|upstream| upstream.name == self.upstream.name)?;
+            Some(upstream.to_scenario().ok()?.settings)
         };
         settings(number) == settings(0)
     }
 
-    /// In the order of the file. `None`: the file has no such place, or none in lines of its own.
+    /// Returns the edits that apply `advice`, in file order.
+    ///
+    /// Returns `None` if the file has no place for a directive, if that place shares a line with
+    /// other statements, or if the edited file would not parse.
     pub fn edits(&self, advice: &[Advice<'_>]) -> Option<Vec<Edit>> {
         let edits =
             advice.iter().map(
-                |Advice { text, spot, path }| match (self.fleet.system, *spot) {
-                    _ if !path.is_empty() => Some(vec![self.entry(path, text)?]),
-                    ("haproxy", "backend") => Some(vec![self.of_backend(text)]),
-                    ("haproxy", "servers") => self.of_default_server(text),
-                    ("nginx", "upstream") => Some(vec![self.method(text)?]),
-                    ("nginx", "server") => self.of_servers(text),
-                    ("nginx", "location") => Some(vec![self.of_location(text)?]),
-                    ("caddy", _) => Some(vec![self.of_reverse_proxy(text)?]),
+                |Advice { text, spot, path }| match (self.upstream.system, *spot) {
+                    _ if !path.is_empty() => Some(vec![self.edit_yaml_entry(path, text)?]),
+                    ("haproxy", "backend") => Some(vec![self.edit_haproxy_backend(text)]),
+                    ("haproxy", "servers") => self.edit_haproxy_servers(text),
+                    ("nginx", "upstream") => Some(vec![self.edit_nginx_method(text)?]),
+                    ("nginx", "server") => self.edit_nginx_servers(text),
+                    ("nginx", "location") => Some(vec![self.edit_nginx_location(text)?]),
+                    ("caddy", _) => Some(vec![self.edit_caddy_proxy(text)?]),
                     _ => None,
                 },
             );
@@ -114,19 +134,19 @@ impl Configured {
                 _ => edits.push(edit),
             }
         }
-        if self.fleet.system == "caddy" && !self.code(self.fleet.line).ends_with('{') {
-            let head = self.code(self.fleet.line);
+        if self.upstream.system == "caddy" && !self.code(self.upstream.line).ends_with('{') {
+            let head = self.code(self.upstream.line);
             let text = format!("{head} {{\n{}\n}}", edits.first()?.text);
-            edits = vec![self.replace(self.fleet.line, &text)];
+            edits = vec![self.replace(self.upstream.line, &text)];
         }
         read(&self.with(&edits))?.ok().map(|_| edits)
     }
 
-    /// The file after these edits.
+    /// Returns the text of the file after applying `edits`, which must be in file order.
     pub fn with(&self, edits: &[Edit]) -> String {
         let mut lines = self.lines.clone();
-        for Edit { lines: own, text } in edits.iter().rev() {
-            lines.splice(own.start - 1..own.end - 1, [text.clone()]);
+        for Edit { lines: range, text } in edits.iter().rev() {
+            lines.splice(range.start - 1..range.end - 1, [text.clone()]);
         }
         lines.join("\n") + "\n"
     }
@@ -137,7 +157,7 @@ impl Configured {
             .map_or("", String::as_str)
     }
 
-    /// A line without its indentation and its comment.
+    /// Returns a line without its indentation and its comment.
     fn code(&self, number: usize) -> &str {
         self.line(number)
             .split('#')
@@ -153,8 +173,8 @@ impl Configured {
             .collect()
     }
 
-    /// The text, indented as this line.
-    fn like(&self, number: usize, text: &str) -> String {
+    /// Returns `text` with the indentation of line `number`.
+    fn indent_like(&self, number: usize, text: &str) -> String {
         let line = self.line(number);
         let indent = &line[..line.len() - line.trim_start().len()];
         indent.to_owned() + &text.replace('\n', &format!("\n{indent}"))
@@ -163,26 +183,27 @@ impl Configured {
     fn replace(&self, number: usize, text: &str) -> Edit {
         Edit {
             lines: number..number + 1,
-            text: self.like(number, text),
+            text: self.indent_like(number, text),
         }
     }
 
-    fn before(&self, number: usize, text: &str) -> Edit {
+    fn insert_before(&self, number: usize, text: &str) -> Edit {
         Edit {
             lines: number..number,
-            text: self.like(number, text),
+            text: self.indent_like(number, text),
         }
     }
 
-    /// The lines of a section of HAProxy that say anything, apart from its head.
+    /// Returns the lines of the HAProxy backend, excluding its header, comments and blank lines.
     fn section(&self) -> impl Iterator<Item = usize> {
         let lines =
-            (self.fleet.line + 1..=self.lines.len()).filter(|at| !self.code(*at).is_empty());
+            (self.upstream.line + 1..=self.lines.len()).filter(|at| !self.code(*at).is_empty());
         lines.take_while(|at| !super::haproxy::is_section(self.words(*at)[0]))
     }
 
-    /// HAProxy: what `defaults` says holds for other backends too, so it stays.
-    fn of_backend(&self, text: &str) -> Edit {
+    /// Replaces or adds a directive in the HAProxy backend. `defaults` is left alone because other
+    /// backends use it too.
+    fn edit_haproxy_backend(&self, text: &str) -> Edit {
         let name = |words: Vec<&str>| match words[..] {
             ["no", kind, name, ..] | [kind @ ("option" | "timeout"), name, ..] => {
                 format!("{kind} {name}")
@@ -194,14 +215,18 @@ impl Configured {
         let is_same = |at: &usize| name(self.words(*at)) == name(text.split(' ').collect());
         match self.section().filter(is_same).last() {
             Some(at) => self.replace(at, text),
-            None => self.before(self.section().next().unwrap_or(self.fleet.line + 1), text),
+            None => self.insert_before(
+                self.section().next().unwrap_or(self.upstream.line + 1),
+                text,
+            ),
         }
     }
 
-    /// HAProxy: the words join those of `default-server`. Later lines that have one of them would undo it.
-    fn of_default_server(&self, text: &str) -> Option<Vec<Edit>> {
+    /// Merges the options in `text` into HAProxy's `default-server`, and updates later lines that
+    /// would override them.
+    fn edit_haproxy_servers(&self, text: &str) -> Option<Vec<Edit>> {
         let new: Vec<&str> = text.split(' ').skip(1).collect();
-        // All but `check` have a value.
+        // Every option except `check` has a value.
         let (flags, pairs): (Vec<&str>, Vec<&str>) = new.iter().partition(|word| **word == "check");
         let with = |at: usize, adds: bool| {
             let mut words = self.words(at);
@@ -209,7 +234,7 @@ impl Configured {
             words.extend(missing.collect::<Vec<_>>());
             for pair in pairs.chunks(2) {
                 match words.iter().rposition(|word| *word == pair[0]) {
-                    Some(place) if place + 1 < words.len() => words[place + 1] = pair[1],
+                    Some(index) if index + 1 < words.len() => words[index + 1] = pair[1],
                     _ if adds => words.extend(pair),
                     _ => {}
                 }
@@ -220,67 +245,73 @@ impl Configured {
         let first = self
             .section()
             .find(|at| is(at, &["server", "server-template"]))?;
-        let usual = self
+        let default_server = self
             .section()
             .filter(|at| *at < first && is(at, &["default-server"]))
             .last();
-        let usual = usual.map_or_else(|| Some(self.before(first, text)), |at| with(at, true));
+        let default_server = default_server.map_or_else(
+            || Some(self.insert_before(first, text)),
+            |at| with(at, true),
+        );
         let kinds = ["server", "server-template", "default-server"];
         let later = self.section().filter(|at| *at >= first && is(at, &kinds));
         Some(
-            usual
+            default_server
                 .into_iter()
                 .chain(later.filter_map(|at| with(at, false)))
                 .collect(),
         )
     }
 
-    /// NGINX: this line, if it is one statement and nothing else.
+    /// Returns `number` if that line holds exactly one NGINX statement.
     fn statement(&self, number: usize) -> Option<usize> {
         let code = self.code(number).strip_suffix(';')?;
         (!code.contains([';', '{', '}'])).then_some(number)
     }
 
-    /// The line of a directive with one of these names.
+    /// Returns the line of the first directive with one of these names.
     fn find(&self, names: &[&str]) -> Option<usize> {
         let has_name = |text: &str| {
             names
                 .iter()
                 .any(|name| text.split(' ').next() == Some(name))
         };
-        self.fleet
+        self.upstream
             .directives
             .iter()
-            .find(|own| has_name(&own.text))
-            .map(|own| own.line)
+            .find(|directive| has_name(&directive.text))
+            .map(|directive| directive.line)
     }
 
+    /// Returns the line of each NGINX `server` statement, or `None` for one that cannot be edited.
     fn server_lines(&self) -> impl Iterator<Item = Option<usize>> {
         let lines = self
-            .fleet
+            .upstream
             .servers
             .iter()
             .map(|server| server.directives.first());
-        // Without an `upstream` there is no such line.
-        lines.map(|own| {
-            self.statement(own?.line)
+        // A `proxy_pass` to a host has no `server` statement.
+        lines.map(|directive| {
+            self.statement(directive?.line)
                 .filter(|at| self.words(*at)[0] == "server")
         })
     }
 
-    fn method(&self, text: &str) -> Option<Edit> {
+    /// Replaces or adds the directive that selects the NGINX algorithm.
+    fn edit_nginx_method(&self, text: &str) -> Option<Edit> {
         if let Some(at) = self.find(&METHODS) {
             return Some(self.replace(self.statement(at)?, text));
         }
-        // It must stand before `keepalive`.
+        // NGINX requires the algorithm to precede `keepalive`.
         let first = self.server_lines().next()??;
-        Some(self.before(
+        Some(self.insert_before(
             self.find(&["keepalive"]).map_or(first, |at| at.min(first)),
             text,
         ))
     }
 
-    fn of_servers(&self, text: &str) -> Option<Vec<Edit>> {
+    /// Sets the parameter in `text` on every NGINX `server` statement.
+    fn edit_nginx_servers(&self, text: &str) -> Option<Vec<Edit>> {
         let with = |at: Option<usize>| {
             let mut words = self.words(at?);
             words.retain(|word| word.split('=').next() != text.split('=').next());
@@ -289,10 +320,11 @@ impl Configured {
         self.server_lines().map(with).collect()
     }
 
-    /// NGINX: what blocks around it say holds for other locations too, so it stays.
-    fn of_location(&self, text: &str) -> Option<Edit> {
+    /// Replaces or adds a directive next to `proxy_pass`. Outer blocks are left alone because other
+    /// locations use them too.
+    fn edit_nginx_location(&self, text: &str) -> Option<Edit> {
         let pass = self.statement(self.find(&["proxy_pass"])?)?;
-        let is_beside = |at: &usize| {
+        let is_sibling = |at: &usize| {
             let mut depth = 0;
             let between = (pass.min(*at)..pass.max(*at)).flat_map(|at| self.code(at).chars());
             let stays = between.into_iter().all(|c| {
@@ -301,17 +333,18 @@ impl Configured {
             });
             stays && depth == 0
         };
-        match self.find(&[text.split(' ').next()?]).filter(is_beside) {
+        match self.find(&[text.split(' ').next()?]).filter(is_sibling) {
             Some(at) => Some(self.replace(self.statement(at)?, text)),
-            None => Some(self.before(pass, text)),
+            None => Some(self.insert_before(pass, text)),
         }
     }
 
-    fn of_reverse_proxy(&self, text: &str) -> Option<Edit> {
-        let head = self.fleet.line;
+    /// Replaces or adds a directive in Caddy's `reverse_proxy` block.
+    fn edit_caddy_proxy(&self, text: &str) -> Option<Edit> {
+        let head = self.upstream.line;
         match self.find(&[text.split(' ').next()?]) {
             Some(at) => (!self.code(at).ends_with('{')).then(|| self.replace(at, text)),
-            None if self.code(head).ends_with('{') => Some(self.before(head + 1, text)),
+            None if self.code(head).ends_with('{') => Some(self.insert_before(head + 1, text)),
             None => Some(Edit {
                 lines: head..head,
                 text: format!("\t{text}"),
@@ -319,18 +352,18 @@ impl Configured {
         }
     }
 
-    /// YAML: the column and the name of the key with which a line begins.
+    /// Returns the column and the name of the YAML key with which a line starts.
     fn key(&self, number: usize) -> Option<(usize, &str)> {
         let line = self.line(number);
-        let entry = line.trim_start_matches([' ', '-']);
-        let (key, _) = entry.split_once(':')?;
+        let unindented = line.trim_start_matches([' ', '-']);
+        let (key, _) = unindented.split_once(':')?;
         let is_plain = key
             .chars()
             .all(|c| c.is_alphanumeric() || "._-/".contains(c));
-        is_plain.then_some((line.len() - entry.len(), key))
+        is_plain.then_some((line.len() - unindented.len(), key))
     }
 
-    /// YAML: the lines of the entry that begins in this one, at this column.
+    /// Returns the lines of the YAML entry that starts on line `first` at `column`.
     fn extent(&self, first: usize, column: usize) -> Range<usize> {
         let is_within = |at: &usize| {
             let (line, code) = (self.line(*at), self.code(*at));
@@ -341,33 +374,33 @@ impl Configured {
         first..later.take_while(is_within).last().unwrap_or(first) + 1
     }
 
-    /// YAML: an entry of the table at a path, with what the file has in it already.
-    fn entry(&self, path: &str, text: &str) -> Option<Edit> {
+    /// Merges the entry `text` into the YAML mapping at `path`, creating missing parent mappings.
+    fn edit_yaml_entry(&self, path: &str, text: &str) -> Option<Edit> {
         let is_table = |text: &str| rest(text, path) == Some("") && !is_below(text, path);
         let tables = self
-            .fleet
+            .upstream
             .directives
             .iter()
-            .filter(|own| is_table(&own.text));
+            .filter(|directive| is_table(&directive.text));
         let (outer, last) = path.rsplit_once('.').unwrap_or(("", path));
         let within = format!("{last}: {{{text}}}");
-        let first = match tables.map(|own| own.line).collect::<Vec<_>>()[..] {
+        let first = match tables.map(|directive| directive.line).collect::<Vec<_>>()[..] {
             [first] => first,
-            [] if outer.contains('.') => return self.entry(outer, &within),
+            [] if outer.contains('.') => return self.edit_yaml_entry(outer, &within),
             _ => return None,
         };
         let (column, key) = self.key(first)?;
-        // The table stands in braces, in the line of a key of the path.
+        // If the line starts with a key of the path, the mapping is in flow style on that line.
         let mut text = text.to_owned();
-        if let Some(depth) = path.rsplit('.').position(|own| is_same(own, key)) {
+        if let Some(depth) = path.rsplit('.').position(|segment| is_same(segment, key)) {
             let keys = path.rsplit('.').take(depth + 1);
             text = keys.fold(text, |text, key| format!("{key}: {{{text}}}"));
         }
         let name = text.split(':').next()?;
         let next = |lines: &Range<usize>| {
             let at = (lines.end..=self.lines.len()).find(|at| !self.code(*at).is_empty())?;
-            let is_beside = self.key(at)?.0 == column && !self.code(at).starts_with('-');
-            is_beside.then(|| self.extent(at, column))
+            let is_sibling = self.key(at)?.0 == column && !self.code(at).starts_with('-');
+            is_sibling.then(|| self.extent(at, column))
         };
         let mut entries = std::iter::successors(Some(self.extent(first, column)), next);
         let is_named = |at: usize| self.key(at).is_some_and(|(_, key)| is_same(key, name));
@@ -382,8 +415,10 @@ impl Configured {
             .clone()
             .map(|at| self.line(at).get(column..).unwrap_or_default());
         let both = format!("{}\n---\n{text}", old.collect::<Vec<_>>().join("\n"));
-        let merged =
-            yaml::read(&both, |both| Some(merged(*both.first()?, *both.get(1)?))).ok()??;
+        let merged = yaml::read(&both, |both| {
+            Some(merge_yaml(*both.first()?, *both.get(1)?))
+        })
+        .ok()??;
         let text = self.line(lines.start)[..column].to_owned() + &merged[1..merged.len() - 1];
         Some(Edit { lines, text })
     }
@@ -397,11 +432,12 @@ fn is_below(text: &str, path: &str) -> bool {
     text.matches('.').count() > path.matches('.').count()
 }
 
-/// An old value with a new one laid over it, in one line. Of lists the first item is meant.
-fn merged(old: Node<'_>, new: Node<'_>) -> String {
+/// Merges `new` into `old` and formats the result on one line. In a sequence, only the first item
+/// is changed.
+fn merge_yaml(old: Node<'_>, new: Node<'_>) -> String {
     let items: Vec<Node<'_>> = old.items("").collect();
     if let [first, others @ ..] = &items[..] {
-        let first = merged(*first, new.items("").next().unwrap_or(new));
+        let first = merge_yaml(*first, new.items("").next().unwrap_or(new));
         let all = std::iter::once(first).chain(others.iter().map(|item| item.flow(&[])));
         return format!("[{}]", all.collect::<Vec<_>>().join(", "));
     }
@@ -412,13 +448,13 @@ fn merged(old: Node<'_>, new: Node<'_>) -> String {
         let replacement = new.entries("").find(|(other, _)| is_same(other, key));
         let text = match replacement {
             Some((_, new)) if is_same(key, RETRY_GUARD) => new.flow(&[]),
-            Some((_, new)) => merged(value, new),
+            Some((_, new)) => merge_yaml(value, new),
             None => value.flow(&[]),
         };
         (key, text)
     });
     let added = new
         .entries("")
-        .filter(|(key, _)| old.entries("").all(|own| !is_same(own.0, key)));
+        .filter(|(key, _)| old.entries("").all(|entry| !is_same(entry.0, key)));
     yaml::table(kept.chain(added.map(|(key, value)| (key, value.flow(&[])))))
 }

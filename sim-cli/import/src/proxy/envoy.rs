@@ -1,26 +1,30 @@
-//! Envoy: clusters, wherever they are in a bootstrap file, a response of its control plane or a dump.
+//! Parses Envoy configurations. Each cluster is an upstream, whether it is in a bootstrap file, a
+//! control plane response or a config dump.
 
 use super::yaml::{self, Node};
 use super::{Directive, Fleet, NotHttp, Server, rest};
+use crate::Diagnostic;
 
 const THRESHOLDS: &str = "cluster.circuit_breakers.thresholds";
 
-/// Keys that make a table a cluster. Only such files have them; they may be written as in `lbPolicy`.
-const OF_CLUSTERS: [&str; 4] = [
+/// Keys that identify a mapping as a cluster, and a file as Envoy's. Camel case such as `lbPolicy`
+/// matches too.
+const CLUSTER_KEYS: [&str; 4] = [
     "load_assignment",
     "lb_policy",
     "eds_cluster_config",
     "load_balancing_policy",
 ];
 
-pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
+/// Returns the upstreams of an Envoy configuration, or `None` if `text` is not one.
+pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
     let plain = |text: &str| text.replace('_', "").to_ascii_lowercase();
     let words = plain(text);
-    let is_envoy = OF_CLUSTERS.iter().any(|key| words.contains(&plain(key)));
-    is_envoy.then(|| yaml::read(text, of_clusters))
+    let is_envoy = CLUSTER_KEYS.iter().any(|key| words.contains(&plain(key)));
+    is_envoy.then(|| yaml::read(text, upstreams))
 }
 
-fn of_clusters(documents: &[Node<'_>]) -> Vec<Fleet> {
+fn upstreams(documents: &[Node<'_>]) -> Vec<Fleet> {
     let with = |keys: &[&str]| -> Vec<Node<'_>> {
         documents
             .iter()
@@ -29,12 +33,12 @@ fn of_clusters(documents: &[Node<'_>]) -> Vec<Fleet> {
     };
     let (mut routes, assignments) = (Vec::new(), with(&["cluster_name"]));
     for host in with(&["routes", "route"]) {
-        let own = host.with(&["route.cluster", "route.weighted_clusters"]);
-        routes.extend(own.into_iter().map(|route| (route, host)));
+        let host_routes = host.with(&["route.cluster", "route.weighted_clusters"]);
+        routes.extend(host_routes.into_iter().map(|route| (route, host)));
     }
-    // That for all other paths gets most requests, and comes first.
+    // Simulate the route for `/`, which is assumed to get the most requests.
     routes.sort_by_cached_key(|(route, _)| route.text_of("match.prefix") != "/");
-    let mut clusters = with(&OF_CLUSTERS);
+    let mut clusters = with(&CLUSTER_KEYS);
     clusters.sort_by_cached_key(|cluster| {
         let mut routes = routes
             .iter()
@@ -42,34 +46,34 @@ fn of_clusters(documents: &[Node<'_>]) -> Vec<Fleet> {
         !routes.any(|(route, _)| leads_to(*route, cluster.text_of("name")))
     });
     let listeners = with(&["http_filters"]);
-    let of_listeners = listeners
+    let listener_directives = listeners
         .iter()
         .flat_map(|listener| listener.entries(""))
         .flat_map(|(key, node)| {
-            let filter = |one: Node<'_>| Directive {
-                line: one.line(),
-                text: one.text_of("name").to_owned(),
+            let filter = |filter: Node<'_>| Directive {
+                line: filter.line(),
+                text: filter.text_of("name").to_owned(),
             };
             match key {
                 _ if rest(key, "http_filters").is_some() => node.items("").map(filter).collect(),
                 _ if rest(key, "route_config").is_some() => Vec::new(),
-                _ => node.told(&format!("listener.{key:.100}")),
+                _ => node.to_directives(&format!("listener.{key:.100}")),
             }
         });
-    let of_listeners: Vec<Directive> = of_listeners.collect();
+    let listener_directives: Vec<Directive> = listener_directives.collect();
     let filter_chains = with(&["filters"]);
-    let fleet = |cluster: Node<'_>| {
+    let upstream = |cluster: Node<'_>| {
         let is_other = is_behind_network_filter(cluster.text_of("name"), &filter_chains);
         let not_http = is_other.then_some(NotHttp::OtherProtocol);
         Fleet {
             not_http,
-            ..fleet(cluster, &routes, &assignments, of_listeners.clone())
+            ..build_upstream(cluster, &routes, &assignments, listener_directives.clone())
         }
     };
-    clusters.into_iter().map(fleet).collect()
+    clusters.into_iter().map(upstream).collect()
 }
 
-/// Whether a network filter other than the HTTP connection manager, such as `tcp_proxy` or
+/// Returns whether a network filter other than the HTTP connection manager, such as `tcp_proxy` or
 /// `redis_proxy`, sends traffic to `cluster`.
 fn is_behind_network_filter(cluster: &str, filter_chains: &[Node<'_>]) -> bool {
     let is_http = |filter: &Node<'_>| {
@@ -79,11 +83,15 @@ fn is_behind_network_filter(cluster: &str, filter_chains: &[Node<'_>]) -> bool {
                 .ends_with("HttpConnectionManager")
     };
     let names_cluster = |filter: Node<'_>| {
-        filter.told("filter").iter().any(|Directive { text, .. }| {
-            text.split_once(' ').is_some_and(|(key, value)| {
-                value == cluster && (key.ends_with(".cluster") || key.ends_with(".clusters.name"))
+        filter
+            .to_directives("filter")
+            .iter()
+            .any(|Directive { text, .. }| {
+                text.split_once(' ').is_some_and(|(key, value)| {
+                    value == cluster
+                        && (key.ends_with(".cluster") || key.ends_with(".clusters.name"))
+                })
             })
-        })
     };
     let filters = filter_chains
         .iter()
@@ -93,28 +101,33 @@ fn is_behind_network_filter(cluster: &str, filter_chains: &[Node<'_>]) -> bool {
 
 fn leads_to(route: Node<'_>, cluster: &str) -> bool {
     let mut weighted = route.items("route.weighted_clusters.clusters");
-    route.text_of("route.cluster") == cluster || weighted.any(|one| one.text_of("name") == cluster)
+    route.text_of("route.cluster") == cluster
+        || weighted.any(|entry| entry.text_of("name") == cluster)
 }
 
-/// `routes`: each with its virtual host. `assignments`: the endpoints that Envoy was told by its control plane (EDS).
-fn fleet(
+/// Builds the upstream of a cluster. `routes` pairs each route with its virtual host. `assignments`
+/// are the endpoint lists from the control plane (EDS).
+fn build_upstream(
     cluster: Node<'_>,
     routes: &[(Node<'_>, Node<'_>)],
     assignments: &[Node<'_>],
-    mut beside: Vec<Directive>,
+    mut unapplied: Vec<Directive>,
 ) -> Fleet {
     let name = cluster.text_of("name").to_owned();
-    let mut directives = cluster.told("cluster");
+    let mut directives = cluster.to_directives("cluster");
     directives.extend(extension(cluster));
-    // Routes have the default priority, and with HTTP/2 a connection carries any number of requests.
+    // Limits for high priority do not apply, because routes have the default priority. Connection
+    // limits do not apply to HTTP/2, which multiplexes requests.
     let high = cluster
         .items("circuit_breakers.thresholds")
-        .filter(|one| one.text_of("priority") == "HIGH");
-    let high: Vec<Directive> = high.flat_map(|one| one.told(THRESHOLDS)).collect();
+        .filter(|thresholds| thresholds.text_of("priority") == "HIGH");
+    let high: Vec<Directive> = high
+        .flat_map(|thresholds| thresholds.to_directives(THRESHOLDS))
+        .collect();
     let is_http_2 = !cluster.with(&["http2_protocol_options"]).is_empty();
-    beside.extend(directives.extract_if(.., |one| {
-        let is_limit = |key| rest(&one.text, &format!("{THRESHOLDS}.{key}")).is_some();
-        high.contains(one)
+    unapplied.extend(directives.extract_if(.., |directive| {
+        let is_limit = |key| rest(&directive.text, &format!("{THRESHOLDS}.{key}")).is_some();
+        high.contains(directive)
             || is_http_2
                 && ["max_connections", "max_pending_requests"]
                     .into_iter()
@@ -124,56 +137,59 @@ fn fleet(
         .iter()
         .filter(|(route, _)| leads_to(*route, &name))
         .map(|(route, host)| {
-            let of_host = host
+            let host_policy = host
                 .get("retry_policy")
                 .filter(|_| route.get("route.retry_policy").is_none());
-            let of_host = of_host
+            let host_policy = host_policy
                 .into_iter()
-                .flat_map(|policy| policy.told("route.retry_policy"));
-            of_host.chain(
+                .flat_map(|policy| policy.to_directives("route.retry_policy"));
+            host_policy.chain(
                 route
                     .get("route")
                     .into_iter()
-                    .flat_map(|own| own.told("route")),
+                    .flat_map(|action| action.to_directives("route")),
             )
         });
     for (number, route) in routes.enumerate() {
-        let is_other = |other: &Directive| directives.iter().all(|own| own.text != other.text);
+        let is_other =
+            |other: &Directive| directives.iter().all(|applied| applied.text != other.text);
         if number == 0 {
             directives.extend(route);
         } else {
-            beside.extend(route.filter(is_other));
+            unapplied.extend(route.filter(is_other));
         }
     }
     let service = cluster
         .get("eds_cluster_config.service_name")
         .map_or(&*name, Node::text);
-    let told = || {
+    let from_eds = || {
         assignments
             .iter()
             .copied()
-            .find(|told| told.text_of("cluster_name") == service)
+            .find(|assignment| assignment.text_of("cluster_name") == service)
     };
-    let assignment = cluster.get("load_assignment").or_else(told);
+    let assignment = cluster.get("load_assignment").or_else(from_eds);
     let localities = assignment
         .into_iter()
-        .flat_map(|told| told.items("endpoints"));
+        .flat_map(|assignment| assignment.items("endpoints"));
     let servers = localities.flat_map(|locality| {
         let priority = locality
             .get("priority")
-            .map(|priority| priority.told("server.priority"));
-        let place = |endpoint: Node<'_>, key: &str| {
+            .map(|priority| priority.to_directives("server.priority"));
+        let address_field = |endpoint: Node<'_>, key: &str| {
             endpoint
                 .text_of(&format!("endpoint.address.socket_address.{key}"))
                 .to_owned()
         };
         let server = move |endpoint: Node<'_>| Server {
-            name: place(endpoint, "address"),
-            address: place(endpoint, "address") + ":" + &place(endpoint, "port_value"),
+            name: address_field(endpoint, "address"),
+            address: address_field(endpoint, "address")
+                + ":"
+                + &address_field(endpoint, "port_value"),
             zone: locality.text_of("locality.zone").to_owned(),
             count: 1,
             directives: [
-                endpoint.told("server"),
+                endpoint.to_directives("server"),
                 priority.clone().unwrap_or_default(),
             ]
             .concat(),
@@ -187,13 +203,14 @@ fn fleet(
         line,
         name,
         directives,
-        beside,
+        unapplied,
         servers: servers.collect(),
         ..Fleet::default()
     }
 }
 
-/// The first extension for load balancing counts. Its parameters are those of the older keys.
+/// Translates the first `load_balancing_policy` extension into the directives of the older
+/// `lb_policy` keys.
 fn extension(cluster: Node<'_>) -> Vec<Directive> {
     let mut policies = cluster.items("load_balancing_policy.policies");
     let extension = policies
@@ -212,6 +229,7 @@ fn extension(cluster: Node<'_>) -> Vec<Directive> {
         text: format!("cluster.lb_policy {kind}"),
     };
     let parameters = extension.get("typed_config").into_iter();
-    let parameters = parameters.flat_map(|all| all.told(&format!("cluster.{kind}_lb_config")));
+    let parameters =
+        parameters.flat_map(|all| all.to_directives(&format!("cluster.{kind}_lb_config")));
     parameters.chain([policy]).collect()
 }

@@ -1,21 +1,26 @@
-//! HAProxy: sections of lines, each a keyword and its words.
+//! Parses HAProxy configurations, which consist of sections with one statement per line.
+//!
+//! While parsing, every section is held as an `Upstream`. Only `backend` and `listen` sections are
+//! returned.
 
-use super::statements::{Statement, statements};
+use super::lexer::{Statement, statements};
 use super::{Directive, Fleet, NotHttp, Server, rest};
+use crate::Diagnostic;
 
-/// haproxy src/cfgparse.c
+/// The keywords that start a section. Source: HAProxy src/cfgparse.c.
 const SECTIONS: &str = "global defaults frontend backend listen userlist peers resolvers cache \
                         mailers program ring http-errors fcgi-app log-forward crt-store traces";
-/// Algorithms that hash something of the request. haproxy configuration.txt: balance
+/// The algorithms that hash a part of the request. Source: HAProxy configuration.txt, `balance`.
 const HASHES: [&str; 6] = ["source", "uri", "url_param", "hdr", "rdp-cookie", "hash"];
-/// Options of servers that have no value. haproxy configuration.txt, 5.2
+/// The server options that take no value. Source: HAProxy configuration.txt, section 5.2.
 const FLAGS: &str = "agent-check allow-0rtt backup check check-reuse-pool check-send-proxy check-sni-auto check-ssl \
                      check-via-socks4 disabled enabled force-* no-* non-stick renegotiate send-proxy* sni-auto ssl ssl-reuse \
                      stick strict-maxconn tfo tls-tickets";
-/// Of servers in a scenario.
-const PRIORITY_MAX: usize = 127;
+/// The highest priority number that a scenario allows for a server.
+const MAX_PRIORITY: usize = 127;
 
-pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
+/// Returns the upstreams of an HAProxy configuration, or `None` if `text` is not one.
+pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
     let mut words = text
         .lines()
         .filter_map(|line| line.split_whitespace().next());
@@ -24,6 +29,7 @@ pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
     is_section(first).then(|| lines().map(sections))
 }
 
+/// Returns whether `word` is a keyword that starts a section.
 pub(super) fn is_section(word: &str) -> bool {
     SECTIONS.split(' ').any(|section| section == word)
 }
@@ -32,93 +38,103 @@ fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
     let mut sections: Vec<Fleet> = Vec::new();
     for Statement { line, words, .. } in lines {
         if is_section(&words[0]) {
-            sections.push(open(&sections, line, &words));
+            sections.push(start_section(&sections, line, &words));
         } else if let Some(section) = sections.last_mut() {
-            read(section, line, &words);
+            add_statement(section, line, &words);
         }
     }
-    let fleets = sections
+    let upstreams = sections
         .iter()
-        .filter(|fleet| matches!(&*fleet.kind, "backend" | "listen"));
-    let fleets = fleets.map(|fleet| on_ring(with_frontends(fleet.clone(), &sections)));
-    fleets
-        .map(|fleet| Fleet {
-            not_http: not_http(&fleet),
-            ..fleet
+        .filter(|upstream| matches!(&*upstream.kind, "backend" | "listen"));
+    let upstreams = upstreams
+        .map(|upstream| mark_consistent_hashing(with_frontends(upstream.clone(), &sections)));
+    upstreams
+        .map(|upstream| Fleet {
+            not_http: not_http(&upstream),
+            ..upstream
         })
         .collect()
 }
 
-/// Source: HAProxy configuration.txt, `mode`. The default is `tcp`.
+/// Returns why a backend does not forward HTTP, if it does not. The default mode is `tcp`. Source:
+/// HAProxy configuration.txt, `mode`.
 fn not_http(backend: &Fleet) -> Option<NotHttp> {
-    match backend.says("mode") {
+    match backend.arguments_of("mode") {
         Some("http") => None,
         Some(_) => Some(NotHttp::OtherProtocol),
         None => Some(NotHttp::NoHttpMode),
     }
 }
 
-/// Of the sections that send requests to a backend only `maxconn` counts, and only if the process may have more.
-fn with_frontends(mut fleet: Fleet, sections: &[Fleet]) -> Fleet {
-    let is_limit = |one: &Directive| one.text.starts_with("maxconn ");
-    if fleet.kind == "backend" {
-        fleet.beside.extend(
-            fleet
-                .directives
-                .extract_if(.., |one| is_limit(one) && one.line > fleet.line),
-        );
+/// Adds the directives of the frontends that send requests to a backend.
+///
+/// Only their `maxconn` is applied, and only if the global `maxconn` is not lower. A `maxconn` in a
+/// `backend` section has no effect.
+fn with_frontends(mut upstream: Fleet, sections: &[Fleet]) -> Fleet {
+    let is_limit = |directive: &Directive| directive.text.starts_with("maxconn ");
+    if upstream.kind == "backend" {
+        upstream
+            .unapplied
+            .extend(upstream.directives.extract_if(.., |directive| {
+                is_limit(directive) && directive.line > upstream.line
+            }));
     }
-    let sends = |one: &Directive| {
-        let named = rest(&one.text, "default_backend").or(rest(&one.text, "use_backend"));
-        named.and_then(|named| named.split(' ').next()) == Some(&fleet.name)
+    let sends = |directive: &Directive| {
+        let named =
+            rest(&directive.text, "default_backend").or(rest(&directive.text, "use_backend"));
+        named.and_then(|named| named.split(' ').next()) == Some(&upstream.name)
     };
     for frontend in sections
         .iter()
-        .filter(|own| own.kind != "defaults" && own.directives.iter().any(sends))
+        .filter(|section| section.kind != "defaults" && section.directives.iter().any(sends))
     {
-        for own in frontend
+        for directive in frontend
             .directives
             .iter()
-            .filter(|own| own.line > frontend.line)
+            .filter(|directive| directive.line > frontend.line)
         {
-            if is_limit(own) {
-                &mut fleet.directives
+            if is_limit(directive) {
+                &mut upstream.directives
             } else {
-                &mut fleet.beside
+                &mut upstream.unapplied
             }
-            .push(own.clone());
+            .push(directive.clone());
         }
     }
-    let most = |words| fleet.says(words)?.parse::<u32>().ok();
-    if most("global maxconn").is_some_and(|of_process| Some(of_process) < most("maxconn")) {
-        fleet.directives.retain(|one| !is_limit(one));
+    let limit = |words| upstream.arguments_of(words)?.parse::<u32>().ok();
+    if limit("global maxconn").is_some_and(|global| Some(global) < limit("maxconn")) {
+        upstream.directives.retain(|directive| !is_limit(directive));
     }
-    fleet
+    upstream
 }
 
-/// Hashes lead to a ring if another line says so. It then stands before the directives about it.
-fn on_ring(mut fleet: Fleet) -> Fleet {
+/// Prefixes the hashing directives with `hash-type consistent` if that is set, so that they match
+/// the rows for consistent hashing in `directives.txt`.
+fn mark_consistent_hashing(mut upstream: Fleet) -> Fleet {
     let last = |words: &str| {
-        fleet
+        upstream
             .directives
             .iter()
             .rev()
-            .find_map(|one| rest(&one.text, words))
+            .find_map(|directive| rest(&directive.text, words))
     };
     let hashes = |algorithm: &str| HASHES.iter().any(|hash| rest(algorithm, hash).is_some());
     let is_consistent = last("hash-type").is_some_and(|kind| kind.starts_with("consistent"));
     if is_consistent && last("balance").is_some_and(hashes) {
-        for Directive { text, .. } in &mut fleet.directives {
+        for Directive { text, .. } in &mut upstream.directives {
             if text.starts_with("balance ") || text.starts_with("hash-balance-factor ") {
                 text.insert_str(0, "hash-type consistent ");
             }
         }
     }
-    fleet
+    upstream
 }
 
-/// `defaults` begin with what `global` says, and other sections with their `defaults`.
-fn open(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
+/// Starts a section with the directives that it inherits.
+///
+/// A `defaults` section inherits from `global`. A proxy inherits from the `defaults` section that
+/// `from` names, or else from the most recent one.
+fn start_section(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
     let from = words.iter().skip_while(|word| *word != "from").nth(1);
     let is_base = |base: &&Fleet| match (&*words[0], &*base.kind) {
         ("global", _) => false,
@@ -142,13 +158,14 @@ fn open(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
     }
 }
 
-fn has(directives: &[Directive], text: &str) -> bool {
+fn has_directive(directives: &[Directive], text: &str) -> bool {
     directives
         .iter()
         .any(|directive| rest(&directive.text, text).is_some())
 }
 
-fn read(section: &mut Fleet, line: usize, words: &[String]) {
+/// Adds one statement to a section. `no` removes the matching directives that came before it.
+fn add_statement(section: &mut Fleet, line: usize, words: &[String]) {
     let Fleet {
         kind,
         directives: all,
@@ -159,38 +176,45 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
     match &*words[0] {
         "server" | "server-template" => {
             let is_template = words[0] != "server";
-            let usual = all.iter().filter_map(|Directive { line, text }| {
+            let inherited = all.iter().filter_map(|Directive { line, text }| {
                 Some(Directive {
                     line: *line,
                     text: text.strip_prefix("default-")?.to_owned(),
                 })
             });
-            let own = options(line, "server", after(3 + usize::from(is_template)));
-            let mut directives: Vec<Directive> = usual.chain(own).collect();
-            if !has(&directives, "server observe") {
-                let is_idle = |text: &str| {
+            let explicit = options(line, "server", after(3 + usize::from(is_template)));
+            let mut directives: Vec<Directive> = inherited.chain(explicit).collect();
+            if !has_directive(&directives, "server observe") {
+                let needs_observe = |text: &str| {
                     ["server on-error", "server error-limit"]
                         .iter()
                         .any(|start| rest(text, start).is_some())
                 };
-                for Directive { text, .. } in directives.iter_mut().filter(|one| is_idle(&one.text))
+                for Directive { text, .. } in directives
+                    .iter_mut()
+                    .filter(|directive| needs_observe(&directive.text))
                 {
                     "server without observe".clone_into(text);
                 }
             }
-            // Without the option, a backup server waits until those before it are down.
-            if has(&directives, "server backup") && !has(all, "option allbackups") {
+            // Without `option allbackups`, a backup server is used only if all earlier ones are
+            // down.
+            if has_directive(&directives, "server backup")
+                && !has_directive(all, "option allbackups")
+            {
                 let backups = servers
                     .iter()
-                    .filter(|one| has(&one.directives, "server backup"));
-                let number = (1 + backups.count()).min(PRIORITY_MAX);
+                    .filter(|server| has_directive(&server.directives, "server backup"));
+                let number = (1 + backups.count()).min(MAX_PRIORITY);
                 directives.push(Directive {
                     line,
                     text: format!("server backup number {number}"),
                 });
             }
             let numbers = words.get(2).filter(|_| is_template);
-            let count = numbers.and_then(|numbers| count(numbers)).unwrap_or(1);
+            let count = numbers
+                .and_then(|numbers| template_size(numbers))
+                .unwrap_or(1);
             let name = words.get(1).cloned().unwrap_or_default();
             let address = words
                 .get(2 + usize::from(is_template))
@@ -231,7 +255,8 @@ fn read(section: &mut Fleet, line: usize, words: &[String]) {
     }
 }
 
-/// Each word with the next one, which may be its value. Values of servers are marked as such: they could be any word.
+/// Returns one directive per word, followed by the next word, which may be its value. The values of
+/// server options are marked with `.value`, so that they are not mistaken for options.
 fn options(line: usize, keyword: &str, words: &[String]) -> impl Iterator<Item = Directive> {
     let mut is_next_value = false;
     words.iter().enumerate().map(move |(number, word)| {
@@ -249,8 +274,8 @@ fn options(line: usize, keyword: &str, words: &[String]) -> impl Iterator<Item =
     })
 }
 
-/// Of `5` and `1-5`.
-fn count(numbers: &str) -> Option<u32> {
+/// Returns the number of servers of a `server-template` with a range such as `5` or `1-5`.
+fn template_size(numbers: &str) -> Option<u32> {
     let (first, last) = numbers.split_once('-').unwrap_or(("1", numbers));
     last.parse::<u32>()
         .ok()?

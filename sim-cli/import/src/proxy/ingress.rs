@@ -1,10 +1,12 @@
-//! Ingresses: a load balancer in front of pods, to which it sends requests in place of their Service.
+//! Kubernetes Ingresses. An Ingress controller sends requests directly to pods, so it replaces the
+//! Service as their load balancer.
 
 use super::kubernetes;
 use super::yaml::Node;
 use super::{Directive, Fleet, rest};
 
-/// Controllers: a word of their class, what annotations for them begin with, and the system. The rest of an annotation is a directive.
+/// The known controllers: a word in the class name, the annotation prefix, and the system name. An
+/// annotation without its prefix is a directive.
 const CONTROLLERS: [(&str, &str, &str); 4] = [
     ("nginx", "nginx.ingress.kubernetes.io/", "nginx"),
     ("alb", "alb.ingress.kubernetes.io/", "aws_alb"),
@@ -12,41 +14,42 @@ const CONTROLLERS: [(&str, &str, &str); 4] = [
     ("traefik", "traefik.ingress.kubernetes.io/", "traefik"),
 ];
 
-/// The controller of an Ingress, and what it is told; `None` if lbsim does not know it, or the object is something else.
+/// Returns the system name, the annotation prefix and the directives of an Ingress's controller.
+/// Returns `None` if `object` is not an Ingress or its controller is unknown.
 fn rules(
     object: Node<'_>,
     others: &[Node<'_>],
 ) -> Option<(&'static str, &'static str, Vec<Directive>)> {
-    let notes = || object.entries("metadata.annotations");
-    let of_note = notes().filter(|(key, _)| *key == "kubernetes.io/ingress.class");
-    let of_note = of_note.map(|(_, class)| class.text()).next();
-    let class = of_note.unwrap_or_else(|| object.text_of("spec.ingress_class_name"));
-    let is_its = |prefix: &str| notes().any(|(key, _)| key.starts_with(prefix));
+    let annotations = || object.entries("metadata.annotations");
+    let annotated_class = annotations().filter(|(key, _)| *key == "kubernetes.io/ingress.class");
+    let annotated_class = annotated_class.map(|(_, class)| class.text()).next();
+    let class = annotated_class.unwrap_or_else(|| object.text_of("spec.ingress_class_name"));
+    let has_prefix = |prefix: &str| annotations().any(|(key, _)| key.starts_with(prefix));
     let mut known = CONTROLLERS
         .into_iter()
         .filter(|_| object.text_of("kind") == "Ingress");
     let (word, prefix, system) =
-        known.find(|(word, prefix, _)| class.contains(word) || is_its(prefix))?;
-    // The ConfigMap of a controller says the same for all its Ingresses.
-    let is_for_all = |other: &&Node<'_>| {
+        known.find(|(word, prefix, _)| class.contains(word) || has_prefix(prefix))?;
+    // The controller's ConfigMap holds defaults for all its Ingresses.
+    let is_config_map = |other: &&Node<'_>| {
         let name = other.text_of("metadata.name");
         name.contains(word)
             && ["ingress", "-configuration"]
                 .iter()
-                .any(|own| name.contains(own))
+                .any(|marker| name.contains(marker))
     };
-    let for_all = others
+    let global = others
         .iter()
-        .filter(is_for_all)
+        .filter(is_config_map)
         .flat_map(|other| other.entries("data"));
-    let own = notes().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
-    let told = for_all.chain(own).flat_map(|(key, value)| {
-        // Attributes of the ALB are a list, as in `idle_timeout.timeout_seconds=60,...`.
+    let local = annotations().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
+    let directives = global.chain(local).flat_map(|(key, value)| {
+        // ALB attributes are a list, as in `idle_timeout.timeout_seconds=60,...`.
         let texts: Vec<String> = match key {
             list if list.ends_with("attributes") => value
                 .text()
                 .split(',')
-                .map(|one| one.trim().replacen('=', " ", 1))
+                .map(|attribute| attribute.trim().replacen('=', " ", 1))
                 .collect(),
             name => vec![format!("{name:.100} {:.200}", value.text())],
         };
@@ -62,41 +65,45 @@ fn rules(
     Some((
         system,
         prefix,
-        std::iter::once(ingress).chain(told).collect(),
+        std::iter::once(ingress).chain(directives).collect(),
     ))
 }
 
-/// Pods of a controller are in front of others, not beside them.
-pub fn put_controller_in_front(fleets: &mut Vec<Fleet>) {
-    let is_controller = |fleet: &Fleet| {
-        fleet.name.contains("ingress")
+/// If the manifests include the controller's own pods, makes them the front tier of the workloads
+/// behind an Ingress.
+pub fn put_controller_in_front(upstreams: &mut Vec<Fleet>) {
+    let is_controller = |upstream: &Fleet| {
+        upstream.name.contains("ingress")
             && CONTROLLERS
                 .iter()
-                .any(|(word, ..)| fleet.name.contains(word))
+                .any(|(word, ..)| upstream.name.contains(word))
     };
-    let Some(number) = fleets.iter().position(is_controller) else {
+    let Some(number) = upstreams.iter().position(is_controller) else {
         return;
     };
-    if fleets.iter().any(Fleet::is_behind_ingress) {
-        let controller = fleets.remove(number);
-        let behind = fleets.iter_mut().filter(|fleet| fleet.is_behind_ingress());
-        behind.for_each(|fleet| fleet.put_behind(controller.clone()));
+    if upstreams.iter().any(Fleet::is_behind_ingress) {
+        let controller = upstreams.remove(number);
+        let behind = upstreams
+            .iter_mut()
+            .filter(|upstream| upstream.is_behind_ingress());
+        behind.for_each(|upstream| upstream.put_behind(controller.clone()));
     }
 }
 
 impl Fleet {
-    /// Returns whether the object is an Ingress whose controller is known.
+    /// Makes the controller of the Ingress `object` the load balancer of this upstream. Returns
+    /// false, and changes nothing, if `object` is not an Ingress with a known controller.
     pub(super) fn put_behind_ingress(&mut self, object: Node<'_>, others: &[Node<'_>]) -> bool {
         let Some((system, prefix, rules)) = rules(object, others) else {
             return false;
         };
-        let own = kubernetes::told(object);
-        self.directives.retain(|one| {
-            let is_read = one.text.starts_with(prefix) && own.contains(one);
-            !is_read && rest(&one.text, "Ingress").is_none()
+        let ingress = kubernetes::object_directives(object);
+        self.directives.retain(|directive| {
+            let is_read = directive.text.starts_with(prefix) && ingress.contains(directive);
+            !is_read && rest(&directive.text, "Ingress").is_none()
         });
-        // What its Service says counts no more; an ALB has checks of its own.
-        self.beside
+        // The Service's settings no longer apply. An ALB uses its own health checks.
+        self.unapplied
             .extend(self.directives.extract_if(.., |Directive { text, .. }| {
                 let is_check = rest(text, "pod.containers.readiness_probe").is_some();
                 rest(text, "service").is_some() || system == "aws_alb" && is_check
@@ -106,9 +113,10 @@ impl Fleet {
         true
     }
 
+    /// Returns whether an Ingress controller balances the requests of this upstream.
     pub(super) fn is_behind_ingress(&self) -> bool {
         self.directives
             .iter()
-            .any(|one| one.text.starts_with("ingress "))
+            .any(|directive| directive.text.starts_with("ingress "))
     }
 }

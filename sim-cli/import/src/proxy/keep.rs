@@ -1,7 +1,7 @@
 //! Finds the settings that a recommendation must not change.
 //!
 //! A configuration can rely on behavior that lbsim does not simulate, such as client affinity or a
-//! health check that is switched off. The failure tests cannot show the harm of changing it, so
+//! health check that is switched off. The failure tests cannot show the impact of changing it, so
 //! the import lists the setting under the scenario key `keep`.
 
 use sim_core::config::KeptSetting;
@@ -12,6 +12,7 @@ use super::{Directive, Fleet, rest};
 pub struct Reliance {
     /// The line of the directive, counted from 1.
     pub line: usize,
+    /// The settings that must not change.
     pub settings: &'static [KeptSetting],
     /// Completes the warning: what the file does, and what is therefore not recommended.
     pub reason: &'static str,
@@ -40,17 +41,21 @@ const INTERCHANGEABLE: [(&str, &str, &[&str]); 5] = [
 ];
 
 /// Returns every reason to keep a setting of `fleet`.
-pub fn reliances(fleet: &Fleet) -> Vec<Reliance> {
+pub fn reliances(upstream: &Fleet) -> Vec<Reliance> {
     let rules = [
         selection_order,
         passive_checks,
         dormant_checks,
         non_idempotent_retries,
     ];
-    rules.into_iter().filter_map(|rule| rule(fleet)).collect()
+    rules
+        .into_iter()
+        .filter_map(|rule| rule(upstream))
+        .collect()
 }
 
-/// The last directive with this name, which is the one that counts, and its arguments.
+/// Returns the line and the arguments of the last directive with this name, which is the one that
+/// applies.
 fn last<'d>(directives: &'d [Directive], name: &str) -> Option<(usize, &'d str)> {
     directives
         .iter()
@@ -58,9 +63,12 @@ fn last<'d>(directives: &'d [Directive], name: &str) -> Option<(usize, &'d str)>
         .find_map(|Directive { line, text }| Some((*line, rest(text, name)?)))
 }
 
-fn selection_order(fleet: &Fleet) -> Option<Reliance> {
-    let (_, name, algorithms) = INTERCHANGEABLE.iter().find(|row| row.0 == fleet.system)?;
-    let (line, algorithm) = last(&fleet.directives, name)?;
+/// A hashing or ordered algorithm may be needed for affinity or failover.
+fn selection_order(upstream: &Fleet) -> Option<Reliance> {
+    let (_, name, algorithms) = INTERCHANGEABLE
+        .iter()
+        .find(|row| row.0 == upstream.system)?;
+    let (line, algorithm) = last(&upstream.directives, name)?;
     algorithms
         .iter()
         .all(|known| rest(algorithm, known).is_none())
@@ -73,8 +81,8 @@ fn selection_order(fleet: &Fleet) -> Option<Reliance> {
 }
 
 /// HAProxy's `observe` counts error responses against a server, whatever `on-error` says.
-fn passive_checks(fleet: &Fleet) -> Option<Reliance> {
-    let mut servers = fleet.servers.iter();
+fn passive_checks(upstream: &Fleet) -> Option<Reliance> {
+    let mut servers = upstream.servers.iter();
     let (line, _) = servers.find_map(|server| last(&server.directives, "server observe"))?;
     Some(Reliance {
         line,
@@ -85,15 +93,15 @@ fn passive_checks(fleet: &Fleet) -> Option<Reliance> {
 }
 
 /// In HAProxy, `check` on a server switches on whatever check the backend or its `defaults` define.
-fn dormant_checks(fleet: &Fleet) -> Option<Reliance> {
+fn dormant_checks(upstream: &Fleet) -> Option<Reliance> {
     let is_check_option = |directive: &&Directive| {
         let option = rest(&directive.text, "option").and_then(|words| words.split(' ').next());
         option.is_some_and(|name| name.ends_with("chk") || name.ends_with("-check"))
     };
-    let mut servers = fleet.servers.iter();
+    let mut servers = upstream.servers.iter();
     let unchecked = servers.find(|server| last(&server.directives, "server check").is_none())?;
     let tracked = last(&unchecked.directives, "server track").map(|(line, _)| line);
-    let line = tracked.or(fleet
+    let line = tracked.or(upstream
         .directives
         .iter()
         .find(is_check_option)
@@ -107,13 +115,13 @@ fn dormant_checks(fleet: &Fleet) -> Option<Reliance> {
 }
 
 /// NGINX can be told to retry POST requests. A shorter timeout would then run them again.
-fn non_idempotent_retries(fleet: &Fleet) -> Option<Reliance> {
+fn non_idempotent_retries(upstream: &Fleet) -> Option<Reliance> {
     let allows = |Directive { text, .. }: &&Directive| {
         text.split(' ').any(|word| word == "non_idempotent")
             || rest(text, "retry_non_idempotent") == Some("true")
     };
     Some(Reliance {
-        line: fleet.directives.iter().find(allows)?.line,
+        line: upstream.directives.iter().find(allows)?.line,
         settings: &[KeptSetting::Retries, KeptSetting::AttemptTimeout],
         reason: "POST requests are retried and can run twice, so neither more retries nor a \
                  shorter timeout is recommended",

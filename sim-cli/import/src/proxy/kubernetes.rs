@@ -1,138 +1,156 @@
-//! Kubernetes: the pods of a Deployment, StatefulSet or Rollout, and every object that concerns them.
+//! Parses Kubernetes manifests. The pods of each workload (a Deployment, StatefulSet or Rollout)
+//! are an upstream, with the directives of every object that refers to them.
+//!
+//! Some settings follow only from several keys together. For those, this module synthesizes
+//! directives such as `a restart takes 20s`, which have rows in `directives.txt`.
 
 use std::collections::BTreeMap;
 
 use super::yaml::{self, Node};
 use super::{Directive, Fleet, NotHttp, Server, ingress, rest};
-use crate::usable_name;
+use crate::{Diagnostic, sanitize_name};
 
-/// What files say of a mesh, which then balances in place of a Service.
+/// Strings that reveal a service mesh, each with its system name. A mesh balances in place of the
+/// Service.
 const MESHES: [(&str, &str); 3] = [
     ("istio.io/", "istio"),
     ("istio-injection", "istio"),
     ("linkerd.io/inject", "linkerd"),
 ];
-/// How long a new pod takes until its first probe [s]. No file says it.
-const START_S: u32 = 10;
-/// The same from the decision of an autoscaler on, as `servers.N.autoscale.start` has it [s].
-const SCALE_S: u32 = 30;
-/// How long a pod has to stop, if it does not say it [s].
-const GRACE_S: u32 = 30;
-/// Longest wait for a first probe that is believed [s].
-const DELAY_S_MAX: u32 = 3_600;
+/// The assumed time from the start of a pod to its first probe. No manifest provides it.
+const POD_START_S: u32 = 10;
+/// The assumed time from an autoscaler's decision until the new pod serves. This is the default of
+/// `servers.N.autoscale.start`.
+const SCALE_UP_S: u32 = 30;
+/// The default of `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_S: u32 = 30;
+/// Upper limit for `initialDelaySeconds` and `minReadySeconds`.
+const MAX_DELAY_S: u32 = 3_600;
 const LIVENESS: &str = "pod.containers.liveness_probe";
-/// Longest rollout that is simulated [s].
-const ROLLOUT_S_MAX: u32 = 120;
+/// Maximum simulated duration of a rollout or a node drain.
+const MAX_ROLLOUT_S: u32 = 120;
 
-/// An object, and all that it says.
+/// A Kubernetes object and its directives.
 type Object<'n> = (Node<'n>, Vec<Directive>);
 
-pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
+/// Returns the upstreams of Kubernetes manifests, or `None` if `text` has no manifests.
+pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
     let mesh = MESHES.iter().find(|(mark, _)| text.contains(mark));
     let system = mesh.map_or("kubernetes", |(_, system)| system);
     text.contains("apiVersion").then(|| {
-        let fleets = yaml::read(text, |documents| of_manifests(documents, system))?;
+        let upstreams = yaml::read(text, |documents| upstreams(documents, system))?;
         let help =
             "there is no Deployment in it: get it too, from its namespace: kubectl get -n shop";
-        if fleets.is_empty() {
-            Err(help.to_owned())
+        if upstreams.is_empty() {
+            Err(help.into())
         } else {
-            Ok(fleets)
+            Ok(upstreams)
         }
     })
 }
 
-fn of_manifests(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
+fn upstreams(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     // `kubectl get` puts all objects into a List.
     let objects = documents
         .iter()
         .flat_map(|document| document.with(&["spec", "endpoints", "data"]));
     let (workloads, others): (Vec<Node<'_>>, Vec<Node<'_>>) =
         objects.partition(|node| node.get("spec.template").is_some());
-    let objects: Vec<Object<'_>> = others.iter().map(|node| (*node, told(*node))).collect();
-    // Those with an owner are parts of another one.
-    let is_whole = |node: &&Node<'_>| {
+    let objects: Vec<Object<'_>> = others
+        .iter()
+        .map(|node| (*node, object_directives(*node)))
+        .collect();
+    // A workload with an owner belongs to another one, as a ReplicaSet does to its Deployment.
+    let is_standalone = |node: &&Node<'_>| {
         node.get("spec.template.spec.containers").is_some()
             && node.get("metadata.owner_references").is_none()
             && !node.text_of("kind").ends_with("Job")
     };
-    let whole = workloads.iter().filter(is_whole);
-    let mut fleets: Vec<Fleet> = whole.map(|node| fleet(*node, &objects, system)).collect();
-    // A wrong name, or a file that is missing.
-    let lost = objects.iter().filter(|object| {
-        let is_meant = object.0.get("spec.scale_target_ref").is_some()
+    let standalone = workloads.iter().filter(is_standalone);
+    let mut upstreams: Vec<Fleet> = standalone
+        .map(|node| build_upstream(*node, &objects, system))
+        .collect();
+    // Report autoscalers and Ingresses whose target is misspelled or in a missing file.
+    let dangling = objects.iter().filter(|object| {
+        let is_match = object.0.get("spec.scale_target_ref").is_some()
             || object.0.text_of("kind") == "Ingress";
-        is_meant
+        is_match
             && !workloads
                 .iter()
-                .any(|workload| concerns(object, *workload, &names(*workload, &objects)))
+                .any(|workload| refers_to(object, *workload, &names(*workload, &objects)))
     });
-    for (node, _) in lost {
+    for (node, _) in dangling {
         let text = format!("{}:{}", node.text_of("kind"), node.text_of("metadata.name"));
-        for fleet in &mut fleets {
-            fleet.beside.push(Directive {
+        for upstream in &mut upstreams {
+            upstream.unapplied.push(Directive {
                 line: node.line(),
                 text: text.clone(),
             });
         }
     }
-    ingress::put_controller_in_front(&mut fleets);
+    ingress::put_controller_in_front(&mut upstreams);
     for route in others
         .iter()
         .flat_map(|node| node.with(&["route", "backend_refs"]))
     {
-        divide(route, &mut fleets, &workloads, &objects);
+        merge_traffic_split(route, &mut upstreams, &workloads, &objects);
     }
-    fleets
+    upstreams
 }
 
-/// What people have written of an object, but for the pods in it.
-pub(super) fn told(object: Node<'_>) -> Vec<Directive> {
-    let notes = object
+/// Flattens the annotations and the `spec` of an object into directives, except for its pod
+/// template.
+pub(super) fn object_directives(object: Node<'_>) -> Vec<Directive> {
+    let annotations = object
         .entries("metadata.annotations")
         .chain(object.entries("spec.template.metadata.annotations"));
-    let notes = notes.flat_map(|(key, value)| value.told(&format!("{key:.100}")));
+    let annotations =
+        annotations.flat_map(|(key, value)| value.to_directives(&format!("{key:.100}")));
     let kind = if object.get("spec.template").is_some() {
         "workload"
     } else {
         object.text_of("kind")
     };
-    // So an object that lbsim does not know is named once.
+    // Directives for the object itself let an unknown kind be reported once, not key by key.
     let tables = object.get("spec").into_iter().flat_map(|spec| {
         [(object, ""), (spec, ".spec")].map(|(node, key)| Directive {
             line: node.line(),
             text: format!("{kind:.100}{key} "),
         })
     });
-    let notes = notes.chain(tables);
+    let annotations = annotations.chain(tables);
     let spec = object.entries("spec").filter(|(key, _)| *key != "template");
-    notes
-        .chain(spec.flat_map(|(key, value)| value.told(&format!("{kind:.100}.spec.{key:.100}"))))
+    annotations
+        .chain(
+            spec.flat_map(|(key, value)| {
+                value.to_directives(&format!("{kind:.100}.spec.{key:.100}"))
+            }),
+        )
         .collect()
 }
 
-/// The numbers that some directives say.
+/// Returns the numeric arguments of the directives named `words`.
 fn numbers(directives: &[Directive], words: &str) -> impl Iterator<Item = u32> {
     directives
         .iter()
-        .filter_map(move |one| rest(&one.text, words)?.parse().ok())
+        .filter_map(move |directive| rest(&directive.text, words)?.parse().ok())
 }
 
-/// Whether the pods of a workload have these labels.
-fn has(workload: Node<'_>, labels: Option<Node<'_>>) -> bool {
+/// Returns whether the pods of `workload` have all of `labels`. An empty set matches nothing.
+fn has_labels(workload: Node<'_>, labels: Option<Node<'_>>) -> bool {
     let mut labels = labels
         .into_iter()
         .flat_map(|labels| labels.entries(""))
         .peekable();
-    let is_there = |(key, value): (&str, Node<'_>)| {
-        let mut own = workload.entries("spec.template.metadata.labels");
-        own.any(|(own, label)| own == key && label.text() == value.text())
+    let has_label = |(key, value): (&str, Node<'_>)| {
+        let mut pod_labels = workload.entries("spec.template.metadata.labels");
+        pod_labels.any(|(name, label)| name == key && label.text() == value.text())
     };
-    labels.peek().is_some() && labels.all(is_there)
+    labels.peek().is_some() && labels.all(has_label)
 }
 
 fn selects(object: Node<'_>, workload: Node<'_>) -> bool {
-    has(
+    has_labels(
         workload,
         object
             .get("spec.selector.match_labels")
@@ -140,7 +158,8 @@ fn selects(object: Node<'_>, workload: Node<'_>) -> bool {
     )
 }
 
-/// What other objects call a workload: its name, and those of its Services.
+/// Returns the names by which other objects refer to a workload: those of its Services, and its
+/// own.
 fn names<'n>(workload: Node<'n>, others: &[Object<'n>]) -> Vec<&'n str> {
     let services = others
         .iter()
@@ -152,8 +171,14 @@ fn names<'n>(workload: Node<'n>, others: &[Object<'n>]) -> Vec<&'n str> {
         .collect()
 }
 
-/// Makes one fleet of the workloads among which a route divides requests, such as a version and its canary: each is a zone.
-fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], others: &[Object<'_>]) {
+/// Merges the workloads among which `route` splits traffic, such as a stable version and its
+/// canary, into one upstream. Each workload becomes a weighted zone.
+fn merge_traffic_split(
+    route: Node<'_>,
+    upstreams: &mut Vec<Fleet>,
+    workloads: &[Node<'_>],
+    others: &[Object<'_>],
+) {
     let part = |to: Node<'_>| {
         let host = to
             .get("destination.host")
@@ -162,22 +187,22 @@ fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], othe
             .split('.')
             .next()?;
         let version = to.text_of("destination.subset");
-        let is_meant = |workload: &&Node<'_>| {
+        let is_match = |workload: &&Node<'_>| {
             let mut labels = workload.entries("spec.template.metadata.labels");
             names(**workload, others).contains(&host)
                 && (version.is_empty() || labels.any(|(_, label)| label.text() == version))
         };
-        let workload = workloads.iter().find(is_meant)?;
-        let number = fleets
+        let workload = workloads.iter().find(is_match)?;
+        let number = upstreams
             .iter()
-            .position(|fleet| fleet.line == workload.line())?;
+            .position(|upstream| upstream.line == workload.line())?;
         let weight = to
             .text_of("weight")
             .parse()
             .ok()
             .filter(|weight: &u32| *weight > 0)?;
         let count = workload.text_of("spec.replicas").parse().unwrap_or(1);
-        let zone = fleets[number].name.replace('.', "-");
+        let zone = upstreams[number].name.replace('.', "-");
         Some((
             number,
             (
@@ -195,119 +220,139 @@ fn divide(route: Node<'_>, fleets: &mut Vec<Fleet>, workloads: &[Node<'_>], othe
     if parts.len() < 2 {
         return;
     }
-    let mut fleet = parts
+    let mut upstream = parts
         .keys()
         .rev()
-        .map(|number| fleets.remove(*number))
+        .map(|number| upstreams.remove(*number))
         .last()
-        .expect("two");
-    fleet.name = parts
+        .expect("there are at least two parts");
+    upstream.name = parts
         .values()
-        .map(|(_, one)| &*one.zone)
+        .map(|(_, server)| &*server.zone)
         .collect::<Vec<_>>()
         .join("+");
     let weights = parts
         .values()
-        .map(|(weight, one)| format!("{} = {weight}", one.zone));
+        .map(|(weight, server)| format!("{} = {weight}", server.zone));
     let text = format!("weight {{ {} }}", weights.collect::<Vec<_>>().join(", "));
-    fleet
+    upstream
         .directives
-        .retain(|one| !one.text.contains(".weight "));
-    fleet.directives.push(Directive {
+        .retain(|directive| !directive.text.contains(".weight "));
+    upstream.directives.push(Directive {
         line: route.line(),
         text,
     });
-    fleet.servers = parts.into_values().map(|(_, server)| server).collect();
-    fleets.insert(0, fleet);
+    upstream.servers = parts.into_values().map(|(_, server)| server).collect();
+    upstreams.insert(0, upstream);
 }
 
-/// Whether an object is about a workload with these names. Without a namespace it is in any.
-fn concerns((object, told): &Object<'_>, workload: Node<'_>, names: &[&str]) -> bool {
-    let [own, other] = [*object, workload].map(|node| node.text_of("metadata.namespace"));
+/// Returns whether an object refers to `workload`, which is known by `names`. An object without a
+/// namespace matches any namespace.
+fn refers_to((object, directives): &Object<'_>, workload: Node<'_>, names: &[&str]) -> bool {
+    let [object_namespace, workload_namespace] =
+        [*object, workload].map(|node| node.text_of("metadata.namespace"));
     let labels = object.entries("metadata.labels");
     let service = labels
         .filter(|(key, _)| key.ends_with("/service-name"))
         .map(|(_, name)| name.text());
-    let spec = told.iter().filter(|one| one.text.contains(".spec."));
-    // `web.shop.svc.cluster.local`
+    let spec = directives
+        .iter()
+        .filter(|directive| directive.text.contains(".spec."));
+    // The first label of a host such as `web.shop.svc.cluster.local` is the Service.
     let mut hosts = spec
-        .filter_map(|one| one.text.rsplit(' ').next()?.split('.').next())
+        .filter_map(|directive| directive.text.rsplit(' ').next()?.split('.').next())
         .chain(service);
-    let is_meant = match object.get("spec.scale_target_ref.name") {
+    let is_match = match object.get("spec.scale_target_ref.name") {
         Some(target) => target.text() == workload.text_of("metadata.name"),
         None if object.get("spec.selector").is_some() => selects(*object, workload),
         None => hosts.any(|host| !host.is_empty() && names.contains(&host)),
     };
-    is_meant && (own == other || own.is_empty() || other.is_empty())
+    is_match
+        && (object_namespace == workload_namespace
+            || object_namespace.is_empty()
+            || workload_namespace.is_empty())
 }
 
-/// What holds for a pod, and for the container that gets the requests: the first one that says when it is ready, or has a port. And
-/// what the others say.
-fn of_pod(workload: Node<'_>) -> (Option<Node<'_>>, [Vec<Directive>; 2]) {
+/// The pod template of a workload.
+struct Pod<'n> {
+    /// The container that serves requests: the first with an HTTP readiness probe, else the first
+    /// with a port, else the first.
+    main: Option<Node<'n>>,
+    /// The directives of the pod and of its main container.
+    directives: Vec<Directive>,
+    /// One directive that names each other container.
+    sidecars: Vec<Directive>,
+}
+
+fn read_pod(workload: Node<'_>) -> Pod<'_> {
     let containers = || workload.items("spec.template.spec.containers");
-    let with = |key| containers().find(|one| one.get(key).is_some());
+    let with = |key| containers().find(|container| container.get(key).is_some());
     let main = with("readiness_probe.http_get")
         .or_else(|| with("ports"))
         .or_else(|| containers().next());
-    let pod = workload
+    let directives = workload
         .entries("spec.template.spec")
-        .filter(|(key, _)| *key != "containers");
-    let pod = pod.flat_map(|(key, value)| value.told(&format!("pod.{key:.100}")));
-    let own = pod.chain(
-        main.into_iter()
-            .flat_map(|main| main.told("pod.containers")),
-    );
-    let others = containers().filter(|one| main.is_some_and(|main| !main.is(*one)));
-    let text = |one: Node<'_>| format!("container:{}", one.text_of("name"));
-    (
+        .filter(|(key, _)| *key != "containers")
+        .flat_map(|(key, value)| value.to_directives(&format!("pod.{key:.100}")))
+        .chain(
+            main.into_iter()
+                .flat_map(|main| main.to_directives("pod.containers")),
+        )
+        .collect();
+    let sidecars = containers()
+        .filter(|container| main.is_some_and(|main| !main.is(*container)))
+        .map(|container| Directive {
+            line: container.line(),
+            text: format!("container:{}", container.text_of("name")),
+        })
+        .collect();
+    Pod {
         main,
-        [
-            own.collect(),
-            others
-                .map(|one| Directive {
-                    line: one.line(),
-                    text: text(one),
-                })
-                .collect(),
-        ],
-    )
+        directives,
+        sidecars,
+    }
 }
 
-fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fleet {
+fn build_upstream(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fleet {
     let names = names(workload, others);
     let objects = || {
         others
             .iter()
-            .filter(|object| concerns(object, workload, &names))
+            .filter(|object| refers_to(object, workload, &names))
     };
-    let (main, [pod, beside]) = of_pod(workload);
-    let of_objects = objects().flat_map(|(_, told)| told.clone());
-    let mut directives: Vec<Directive> = of_objects.chain(told(workload)).chain(pod).collect();
-    // An autoscaler corrects what the file says.
+    let pod = read_pod(workload);
+    let mut directives: Vec<Directive> = objects()
+        .flat_map(|(_, directives)| directives.clone())
+        .chain(object_directives(workload))
+        .chain(pod.directives)
+        .collect();
+    // An autoscaler keeps `replicas` within its own limits.
     let limit =
         |key: &str| numbers(&directives, &format!("HorizontalPodAutoscaler.spec.{key}")).next();
-    let most = limit("max_replicas").unwrap_or(u32::MAX).max(1);
-    let least = limit("min_replicas").unwrap_or(1).clamp(1, most);
+    let max_replicas = limit("max_replicas").unwrap_or(u32::MAX).max(1);
+    let min_replicas = limit("min_replicas").unwrap_or(1).clamp(1, max_replicas);
     let stated: u32 = workload.text_of("spec.replicas").parse().unwrap_or(1);
     let count = stated.clamp(
         if limit("max_replicas").is_some() {
-            least
+            min_replicas
         } else {
             0
         },
-        most,
+        max_replicas,
     );
     let mut zones = BTreeMap::<&str, u32>::new();
     let slices = objects().filter(|(node, _)| node.text_of("address_type") != "IPv6");
-    let mut machines = BTreeMap::<&str, u32>::new();
+    let mut pods_by_node = BTreeMap::<&str, u32>::new();
     for endpoint in slices.flat_map(|(node, _)| node.items("endpoints")) {
-        *machines.entry(endpoint.text_of("node_name")).or_default() += 1;
+        *pods_by_node
+            .entry(endpoint.text_of("node_name"))
+            .or_default() += 1;
         *zones.entry(endpoint.text_of("zone")).or_default() += 1;
     }
     if zones.is_empty() || zones.contains_key("") {
         zones = BTreeMap::from([("", count)]);
     } else {
-        directives.retain(|one| !one.text.starts_with("pod.topology"));
+        directives.retain(|directive| !directive.text.starts_with("pod.topology"));
     }
     let delays = ["readiness", "startup"]
         .map(|probe| format!("pod.containers.{probe}_probe.initial_delay_seconds"));
@@ -316,27 +361,28 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
         .flat_map(|delay| numbers(&directives, delay))
         .max()
         .unwrap_or(0)
-        .min(DELAY_S_MAX);
-    machines.remove("");
-    let on_node = machines.into_values().max();
+        .min(MAX_DELAY_S);
+    pods_by_node.remove("");
+    let max_pods_per_node = pods_by_node.into_values().max();
     directives.extend(rollout(
         workload,
-        [zones.values().sum(), delay_s],
-        on_node,
+        zones.values().sum(),
+        delay_s,
+        max_pods_per_node,
         &directives,
     ));
     read_hooks(&mut directives, workload.line());
     for (node, _) in objects().filter(|(node, _)| node.text_of("kind") == "HorizontalPodAutoscaler")
     {
-        read_autoscaler(*node, main, delay_s, &mut directives);
+        read_autoscaler(*node, pod.main, delay_s, &mut directives);
     }
     let probe = directives
         .iter()
-        .find(|one| rest(&one.text, LIVENESS).is_some());
+        .find(|directive| rest(&directive.text, LIVENESS).is_some());
     if let Some(line) = probe.filter(|_| delay_s > 0).map(|probe| probe.line) {
         directives.push(Directive {
             line,
-            text: format!("a restart takes {}s", START_S + delay_s),
+            text: format!("a restart takes {}s", POD_START_S + delay_s),
         });
     }
     let server = |(zone, count): (&str, u32)| Server {
@@ -352,26 +398,26 @@ fn fleet(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fle
         &objects().map(|(node, _)| *node).collect::<Vec<_>>(),
     );
     let not_http = (!is_http).then_some(NotHttp::NoEvidence);
-    let mut fleet = Fleet {
+    let mut upstream = Fleet {
         system,
         kind,
         name,
         line,
         directives,
-        beside,
+        unapplied: pod.sidecars,
         servers,
         not_http,
         front: None,
     };
     if system == "kubernetes" {
         let all: Vec<Node<'_>> = others.iter().map(|(node, _)| *node).collect();
-        objects().any(|(node, _)| fleet.put_behind_ingress(*node, &all));
+        objects().any(|(node, _)| upstream.put_behind_ingress(*node, &all));
     }
-    fleet
+    upstream
 }
 
-/// Whether a port of a container or a Service declares HTTP: by `appProtocol`, or by a name such
-/// as `http-web`. Source: istio.io, "Protocol Selection".
+/// Returns whether a port of a container or a Service declares HTTP: by `appProtocol`, or by a name
+/// such as `http-web`. Source: istio.io, "Protocol Selection".
 fn is_http_port(port: Node<'_>) -> bool {
     let declared = port
         .get("app_protocol")
@@ -380,7 +426,8 @@ fn is_http_port(port: Node<'_>) -> bool {
     matches!(declared.split('-').next(), Some("http" | "http2" | "https"))
 }
 
-/// Whether the pods of `workload` are known to serve HTTP. `objects` are those that refer to them.
+/// Returns whether the pods of `workload` are known to serve HTTP. `objects` are those that refer
+/// to them.
 ///
 /// Only the first container and the first port count: later ones are often a metrics exporter.
 fn speaks_http(workload: Node<'_>, objects: &[Node<'_>]) -> bool {
@@ -405,31 +452,43 @@ fn speaks_http(workload: Node<'_>, objects: &[Node<'_>]) -> bool {
         && (objects.iter().any(routes_http) || first_container.is_some_and(serves_http))
 }
 
-/// What probes and hooks mean: a pod serves on as long as its `preStop` hook sleeps, and only probes over HTTP wait like requests.
+/// Replaces the directives of the `preStop` hook and the liveness probe with their meaning.
+///
+/// A pod keeps serving while its `preStop` hook sleeps. A liveness probe is simulated only if it
+/// sends a request, because only then does it queue behind other requests.
 fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
-    let is_hook = |one: &Directive| rest(&one.text, "pod.containers.lifecycle.pre_stop").is_some();
-    let hook: Vec<&Directive> = directives.iter().filter(|one| is_hook(one)).collect();
+    let is_hook = |directive: &Directive| {
+        rest(&directive.text, "pod.containers.lifecycle.pre_stop").is_some()
+    };
+    let hook: Vec<&Directive> = directives
+        .iter()
+        .filter(|directive| is_hook(directive))
+        .collect();
     let slept_s = slept_s(&hook);
-    let most_s = numbers(directives, "pod.termination_grace_period_seconds").next();
-    let serves_s = slept_s.map(|slept_s: u32| slept_s.min(most_s.unwrap_or(GRACE_S)));
+    let grace_s = numbers(directives, "pod.termination_grace_period_seconds").next();
+    let serves_s = slept_s.map(|slept_s: u32| slept_s.min(grace_s.unwrap_or(DEFAULT_GRACE_S)));
     if serves_s.is_some() || hook.is_empty() {
-        let line = hook.first().map_or(line, |one| one.line);
-        directives.retain(|one| !is_hook(one));
+        let line = hook.first().map_or(line, |directive| directive.line);
+        directives.retain(|directive| !is_hook(directive));
         let text = format!("preStop {}s", serves_s.unwrap_or(0));
         directives.push(Directive { line, text });
     }
-    let is_probe = |one: &Directive| rest(&one.text, LIVENESS).is_some();
-    let asks = |one: &Directive| {
+    let is_probe = |directive: &Directive| rest(&directive.text, LIVENESS).is_some();
+    let sends_request = |directive: &Directive| {
         ["http", "grpc", "curl", "wget"]
             .iter()
-            .any(|way| one.text.contains(way))
+            .any(|way| directive.text.contains(way))
     };
-    let is_port = |one: &&Directive| rest(&one.text, &format!("{LIVENESS}.tcp_socket")).is_some();
-    let probe: Vec<&Directive> = directives.iter().filter(|one| is_probe(one)).collect();
-    if let Some(line) = probe.first().map(|one| one.line)
-        && (probe.iter().any(is_port) || !probe.into_iter().any(asks))
+    let is_port =
+        |directive: &&Directive| rest(&directive.text, &format!("{LIVENESS}.tcp_socket")).is_some();
+    let probe: Vec<&Directive> = directives
+        .iter()
+        .filter(|directive| is_probe(directive))
+        .collect();
+    if let Some(line) = probe.first().map(|directive| directive.line)
+        && (probe.iter().any(is_port) || !probe.into_iter().any(sends_request))
     {
-        directives.retain(|one| !is_probe(one));
+        directives.retain(|directive| !is_probe(directive));
         directives.push(Directive {
             line,
             text: "livenessProbe without a request".to_owned(),
@@ -437,14 +496,15 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
     }
 }
 
-/// How long a hook sleeps before it tells the program to stop, or waits for something; `None`: not at all, or nobody knows.
+/// Returns the seconds that a hook sleeps before it stops the process or starts a loop. Returns
+/// `None` if it does not sleep or the duration cannot be parsed.
 fn slept_s(hook: &[&Directive]) -> Option<u32> {
     const ENDS: [&str; 8] = [
         "kill", "pkill", "killall", "quit", "stop", "while", "until", "for",
     ];
     let words = hook
         .iter()
-        .filter_map(|one| one.text.split_once(' '))
+        .filter_map(|directive| directive.text.split_once(' '))
         .flat_map(|(key, value)| {
             let action = key.ends_with("sleep.seconds").then_some("sleep");
             action
@@ -468,15 +528,17 @@ fn slept_s(hook: &[&Directive]) -> Option<u32> {
     Some(sleeps.reduce(|sum, more| Some(sum? + more?))??.round() as u32)
 }
 
-/// Of an HPA: what only several keys say together. Its target is a share of the CPU that a container requests, and slots are all
-/// that it may use.
+/// Adds the directives that follow from several keys of a `HorizontalPodAutoscaler` together.
+///
+/// Its target is relative to the container's CPU request. lbsim's target is relative to the full
+/// concurrency, which corresponds to the CPU limit.
 fn read_autoscaler(
     hpa: Node<'_>,
     container: Option<Node<'_>>,
     delay_s: u32,
     directives: &mut Vec<Directive>,
 ) {
-    let mut say = |node: Node<'_>, text: String| {
+    let mut add = |node: Node<'_>, text: String| {
         directives.push(Directive {
             line: node.line(),
             text,
@@ -507,7 +569,7 @@ fn read_autoscaler(
                 .or(cpu.get("target_average_utilization"))
         }) {
             Some(target) => targets.push(target),
-            None => say(
+            None => add(
                 metric,
                 "a metric other than the utilization of CPU".to_owned(),
             ),
@@ -520,19 +582,19 @@ fn read_autoscaler(
         let share = (percent * requested.unwrap_or(1.0))
             .round()
             .clamp(1.0, 100.0);
-        let of = if requested.is_some() {
+        let basis = if requested.is_some() {
             "as a share of the CPU limit"
         } else {
             "without a CPU limit"
         };
-        say(target, format!("averageUtilization {of} {share}"));
+        add(target, format!("averageUtilization {basis} {share}"));
     }
     let grows = hpa.text_of("spec.behavior.scale_up.select_policy") != "Disabled";
     for policy in hpa
         .items("spec.behavior.scale_up.policies")
         .filter(|_| grows)
     {
-        say(
+        add(
             policy,
             format!(
                 "scaleUp.{} {}",
@@ -540,21 +602,21 @@ fn read_autoscaler(
                 policy.text_of("value")
             ),
         );
-        say(
+        add(
             policy,
             format!("scaleUp.every {}", policy.text_of("period_seconds")),
         );
     }
     if delay_s > 0 && hpa.get("spec.max_replicas").is_some() {
-        say(
+        add(
             hpa,
-            format!("a new replica serves after {}s", SCALE_S + delay_s),
+            format!("a new replica serves after {}s", SCALE_UP_S + delay_s),
         );
     }
 }
 
-/// So many of all pods: `3` or `25%`.
-fn part_of(count: u32, text: &str, round: fn(f64) -> f64) -> Option<u32> {
+/// Resolves `3` or `25%` to a number of pods out of `count`.
+fn pod_count(count: u32, text: &str, round: fn(f64) -> f64) -> Option<u32> {
     let share = text
         .strip_suffix('%')
         .and_then(|share| share.parse::<f64>().ok());
@@ -563,34 +625,38 @@ fn part_of(count: u32, text: &str, round: fn(f64) -> f64) -> Option<u32> {
         .or(text.parse().ok())
 }
 
-/// How many pods a PodDisruptionBudget lets go at once, and its line.
+/// Returns how many pods a `PodDisruptionBudget` allows to be evicted concurrently, and its line.
 fn budget(count: u32, directives: &[Directive]) -> Option<(u32, usize)> {
     directives.iter().find_map(|Directive { line, text }| {
         let pods = |key: &str| {
-            part_of(
+            pod_count(
                 count,
                 rest(text, &format!("PodDisruptionBudget.spec.{key}"))?,
                 f64::ceil,
             )
         };
-        let left = || pods("min_available").map(|least| count.saturating_sub(least));
+        let left = || pods("min_available").map(|min_replicas| count.saturating_sub(min_replicas));
         Some((pods("max_unavailable").or_else(left)?, *line))
     })
 }
 
-/// The accident that a new version is: how many pods are new, and how many are missing meanwhile. And that of a node that is drained,
-/// if files say how many pods the fullest one has, or how many may go at once.
+/// Returns a `strategy` directive with the failure tests of a workload with `count` pods.
+///
+/// The first test is a rollout with the workload's `maxSurge` and `maxUnavailable`. A node drain is
+/// added if the manifests have a disruption budget or show the pods per node. `delay_s` is the
+/// initial delay of the probes.
 fn rollout(
     workload: Node<'_>,
-    [count, delay_s]: [u32; 2],
-    on_node: Option<u32>,
+    count: u32,
+    delay_s: u32,
+    max_pods_per_node: Option<u32>,
     directives: &[Directive],
 ) -> Vec<Directive> {
     let strategy = workload
         .get("spec.strategy")
         .or(workload.get("spec.update_strategy"));
     let rules = strategy.map(|strategy| strategy.with(&["max_surge", "max_unavailable"]));
-    let usual = if workload.text_of("kind") == "StatefulSet" {
+    let default = if workload.text_of("kind") == "StatefulSet" {
         "0"
     } else {
         "25%"
@@ -602,9 +668,9 @@ fn rollout(
             .map(|rules| rules.text_of(key))
             .next()
             .unwrap_or("");
-        part_of(count, if text.is_empty() { usual } else { text }, round).unwrap_or(0)
+        pod_count(count, if text.is_empty() { default } else { text }, round).unwrap_or(0)
     };
-    let (surge, missing) = match (
+    let (surge, unavailable) = match (
         part("max_surge", f64::ceil),
         part("max_unavailable", f64::floor),
     ) {
@@ -612,32 +678,32 @@ fn rollout(
         (0, 0) => (0, 1),
         parts => parts,
     };
-    let ready_s = START_S
+    let ready_s = POD_START_S
         + delay_s
         + workload
             .text_of("spec.min_ready_seconds")
             .parse()
             .unwrap_or(0)
-            .min(DELAY_S_MAX);
-    let every_s = f64::from(ready_s) / f64::from(surge + missing).max(1.0);
-    let lasts_s = (every_s * f64::from(count + 1)) as u32 + ready_s;
+            .min(MAX_DELAY_S);
+    let every_s = f64::from(ready_s) / f64::from(surge + unavailable).max(1.0);
+    let duration_s = (every_s * f64::from(count + 1)) as u32 + ready_s;
     let budget = budget(count, directives);
-    let drain = (count > 1 && (on_node.is_some() || budget.is_some())).then(|| {
-        let pods = on_node.unwrap_or(count / 10).clamp(1, count);
-        let at_once = budget.map_or(pods, |(at_once, _)| at_once.max(1));
-        // The next pod goes when another one is ready.
-        let every_ms = if at_once < pods { 1_000 * ready_s / at_once } else { 1 };
+    let drain = (count > 1 && (max_pods_per_node.is_some() || budget.is_some())).then(|| {
+        let pods = max_pods_per_node.unwrap_or(count / 10).clamp(1, count);
+        let concurrent = budget.map_or(pods, |(concurrent, _)| concurrent.max(1));
+        // The next pod is evicted when the replacement for an earlier one is ready.
+        let every_ms = if concurrent < pods { 1_000 * ready_s / concurrent } else { 1 };
         format!(
             ", {{ name = \"a node is drained\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"0..{pods}\", \
              every = \"{every_ms}ms\", down = \"{ready_s}s\", grace = \"0s\" }} }}] }}",
-            (every_ms.saturating_mul(pods - 1) / 1_000 + 2 * ready_s).min(ROLLOUT_S_MAX)
+            (every_ms.saturating_mul(pods - 1) / 1_000 + 2 * ready_s).min(MAX_ROLLOUT_S)
         )
     });
     let text = format!(
         "strategy [{{ name = \"a new version of {}\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"100%\", \
          every = \"{}ms\", down = \"{ready_s}s\"{}, grace = \"0s\" }} }}] }}{}]",
-        usable_name(workload.text_of("metadata.name")),
-        lasts_s.min(ROLLOUT_S_MAX),
+        sanitize_name(workload.text_of("metadata.name")),
+        duration_s.min(MAX_ROLLOUT_S),
         (every_s * 1e3) as u32 + 1,
         if surge > 0 {
             format!(", surge = {surge}")
@@ -646,7 +712,7 @@ fn rollout(
         },
         drain.unwrap_or_default(),
     );
-    let blocks = budget.filter(|(at_once, _)| *at_once == 0);
+    let blocks = budget.filter(|(concurrent, _)| *concurrent == 0);
     let blocks = blocks.map(|(_, line)| Directive {
         line,
         text: "no_disruption".to_owned(),

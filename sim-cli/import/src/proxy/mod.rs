@@ -1,61 +1,77 @@
-//! Configurations of load balancers: a fleet, and how requests are spread over it.
+//! Reads load balancer configurations and translates them into scenarios.
 //!
-//! A reader for each syntax finds fleets and their directives. `directives.txt` says what each directive means.
+//! There is one parser per proxy. It finds each [`Upstream`] and flattens the settings that apply
+//! to it into [`Directive`]s. The table in `directives.txt` then maps each directive to scenario
+//! keys.
 
-mod chain; // proxies in front of it
-mod directives; // what they mean
+mod caddy;
+mod chain;
+mod directives;
 pub mod edit;
 mod envoy;
-mod fleet; // a fleet as a scenario
 mod haproxy;
-mod ingress; // of Kubernetes
-mod keep; // what a recommendation must not change
+mod ingress;
+mod keep;
 mod kubernetes;
+mod lexer;
 mod nginx;
-mod notes; // what people are told of them
-mod statements; // the syntax of HAProxy and NGINX
+mod report;
+mod to_scenario;
 pub mod traefik;
-pub mod yaml; // and of the others, with JSON // advice as lines of the file
+pub mod yaml;
 
-pub use chain::Configuration;
-pub use fleet::{chosen, guessed, imported, in_front};
+pub(crate) use chain::Configuration;
+pub use to_scenario::{chosen, imported};
+pub(crate) use to_scenario::{default_scenario, import_front_tier};
 
-/// A statement as words: `timeout server 30s`, `outlier_detection.interval 5s`.
+use crate::Diagnostic;
+
+/// One setting of a configuration, flattened into words, such as `timeout server 30s` or
+/// `outlier_detection.interval 5s`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directive {
+    /// The line in the file, counted from 1.
     pub line: usize,
+    /// The name and the arguments, separated by spaces.
     pub text: String,
 }
 
+/// One server entry of an upstream.
 #[derive(Clone, Debug, Default)]
 pub struct Server {
     name: String,
-    /// Empty: its name.
+    /// Empty if the name is the address.
     address: String,
-    /// Empty: unknown.
+    /// Empty if the zone is unknown.
     zone: String,
-    /// Servers that one statement stands for.
+    /// The number of servers that the entry stands for, such as the replicas of a Deployment.
     pub count: u32,
+    /// The settings of this server.
     pub directives: Vec<Directive>,
 }
 
-/// Servers among which a load balancer selects.
+/// A group of servers behind a load balancer: an HAProxy backend, an NGINX upstream, an Envoy
+/// cluster, or the pods of a Kubernetes workload.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    /// Its name in `lbsim list systems`.
+    /// The name of the load balancer in `lbsim list systems`.
     pub system: &'static str,
-    /// What the file calls it: `backend app`.
+    /// The configuration's term for an upstream, such as `backend` or `Deployment`.
     pub kind: String,
+    /// The name of the upstream in the configuration.
     pub name: String,
+    /// The line on which its definition starts, counted from 1.
     pub line: usize,
-    /// Those for all servers.
+    /// The settings that apply to all servers.
     pub directives: Vec<Directive>,
-    /// What the file says of these servers in other places, such as a second route. It does not count, and is named.
-    beside: Vec<Directive>,
+    /// Settings for these servers that are reported but not simulated, such as those of a second
+    /// route.
+    unapplied: Vec<Directive>,
+    /// The server entries, in file order.
     pub servers: Vec<Server>,
     /// Why HTTP directives may not apply to these servers. `None` if the proxy forwards HTTP.
     not_http: Option<NotHttp>,
-    /// Proxies that forward to these load balancers, or are these themselves.
+    /// The front tier: the upstream whose servers are the load balancers of this one.
     front: Option<Box<Self>>,
 }
 
@@ -71,7 +87,7 @@ enum NotHttp {
 }
 
 impl NotHttp {
-    /// The warning that the import prints.
+    /// Returns the warning that the import prints.
     const fn warning(self) -> &'static str {
         match self {
             Self::NoHttpMode => {
@@ -90,30 +106,35 @@ impl NotHttp {
     }
 }
 
-/// The fleets of a text; `None` if it has another syntax.
-type Reader = fn(&str) -> Option<Result<Vec<Fleet>, String>>;
+/// Parses the upstreams of one kind of configuration. Returns `None` if the text is of another
+/// kind.
+type Parser = fn(&str) -> Option<Result<Vec<Fleet>, Diagnostic>>;
 
-/// Manifests of Kubernetes may hold files of the others.
-const READERS: [Reader; 5] = [
-    haproxy::fleets,
-    kubernetes::fleets,
-    nginx::fleets,
-    envoy::fleets,
-    traefik::fleets,
+/// The parsers in the order in which they are tried. Kubernetes comes early because a manifest can
+/// embed the configuration of a proxy.
+const PARSERS: [Parser; 6] = [
+    haproxy::parse,
+    kubernetes::parse,
+    caddy::parse,
+    nginx::parse,
+    envoy::parse,
+    traefik::parse,
 ];
 
-/// Reads the fleets of a configuration; `None` if the text is none that is known. An error names the line and what helps.
-pub fn read(text: &str) -> Option<Result<Vec<Fleet>, String>> {
+/// Parses the upstreams of a configuration. Returns `None` if `text` is in no known format. An
+/// error names the line and the fix.
+pub fn read(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
     let text = text.trim_start_matches('\u{feff}');
-    READERS.iter().find_map(|read| read(text))
+    PARSERS.iter().find_map(|parse| parse(text))
 }
 
-/// Whether a text has objects of Kubernetes: several such files are one configuration.
+/// Returns whether `text` contains Kubernetes objects.
 pub fn is_manifest(text: &str) -> bool {
-    text.contains("apiVersion") && haproxy::fleets(text).is_none()
+    text.contains("apiVersion") && haproxy::parse(text).is_none()
 }
 
-/// The host and port of a URL, without credentials: `web:80` for `http://user:password@web:80/a?b`.
+/// Returns the host and port of a URL without credentials: `web:80` for
+/// `http://user:password@web:80/a?b`.
 fn host(address: &str) -> &str {
     let host = address.split_once("://").map_or(address, |(_, host)| host);
     let authority = host.split(['/', '?']).next().unwrap_or(host);
@@ -124,23 +145,26 @@ fn host(address: &str) -> &str {
         .map_or(authority, |(_, host)| host)
 }
 
-/// What a directive says behind those words; `None` if it begins with others. Case, `_` and `-` do not count, and a
-/// last `*` stands for anything.
+/// Strips the directive name `words` from the start of `text` and returns the arguments. Returns
+/// `None` if `text` starts with another name.
+///
+/// The comparison ignores case, `_` and `-`. A trailing `*` in `words` matches anything. The result
+/// is empty for such a match, and for a key that is nested below `words`.
 pub fn rest<'t>(text: &'t str, words: &str) -> Option<&'t str> {
-    let (mut left, counts) = (text.chars(), |c: &char| !matches!(c, '_' | '-'));
-    for word in words.chars().filter(counts) {
+    let (mut remaining, is_significant) = (text.chars(), |c: &char| !matches!(c, '_' | '-'));
+    for word in words.chars().filter(is_significant) {
         if word == '*' {
             return Some("");
         }
-        let is_same = left
-            .find(counts)
+        let is_same = remaining
+            .find(is_significant)
             .is_some_and(|c| c.eq_ignore_ascii_case(&word));
         if !is_same {
             return None;
         }
     }
-    match left.as_str() {
-        // Something within it.
+    match remaining.as_str() {
+        // A nested key.
         inner if inner.starts_with(['.', '/']) => Some(""),
         value if value.is_empty() || value.starts_with([' ', '(']) => {
             Some(value.trim_matches([' ', '(', ')']))

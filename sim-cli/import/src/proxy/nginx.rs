@@ -1,48 +1,48 @@
-//! NGINX: blocks of statements. Inner blocks replace what outer ones say. And Caddy, whose statements end with their lines.
+//! Parses NGINX configurations, which consist of nested blocks of statements. A statement in an
+//! inner block overrides the same statement in an outer block.
 
 use std::collections::BTreeMap;
 
-use super::statements::{Statement, statements};
+use super::lexer::{Statement, statements};
 use super::{Directive, Fleet, NotHttp, Server, host};
+use crate::Diagnostic;
 
-/// Blocks within blocks. Real files have 5 or so.
-const DEPTH_MAX: usize = 50;
+/// Maximum nesting depth of blocks. Real files have about 5 levels.
+const MAX_DEPTH: usize = 50;
 
-/// Most places that pass requests to one upstream and are looked at.
-const PASSES_MAX: usize = 100;
+/// Maximum number of `proxy_pass` statements that are examined per upstream. Each one copies the
+/// statements around it.
+const MAX_PASSES: usize = 100;
 
-/// A statement, and those within its braces.
+/// A statement and the statements within its braces.
 #[derive(Default)]
-struct Block {
-    line: usize,
-    words: Vec<String>,
-    inner: Vec<Self>,
+pub(super) struct Block {
+    /// The line of the first word, counted from 1.
+    pub line: usize,
+    /// The name and the arguments.
+    pub words: Vec<String>,
+    /// Empty for a simple statement.
+    pub inner: Vec<Self>,
 }
 
-pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
-    let has = |word: &str| {
-        text.split(['\n', '{', ';'])
-            .any(|statement| statement.trim_start().starts_with(word))
-    };
-    let read = |text: &str| blocks(statements(&without_lua(text), &[';', '{', '}'])?);
-    if has("reverse_proxy ") {
-        // Braces within a line are placeholders, such as {host}.
-        let line = |line: &str| match line.trim() {
-            "" | "}" => line.to_owned(),
-            own => match own.strip_suffix('{') {
-                Some("") => "options {".to_owned(),
-                Some(head) => head.replace(['{', '}'], "") + "{",
-                None => own.replace(['{', '}'], "") + " ;",
-            },
-        };
-        let lines: Vec<String> = text.lines().map(line).collect();
-        return Some(read(&lines.join("\n")).map(|file| reverse_proxies(&file)));
-    }
-    let is_nginx = has("upstream ") || has("proxy_pass ");
-    is_nginx.then(|| Ok(upstreams(&read(text)?)))
+/// Returns the upstreams of an NGINX configuration, or `None` if `text` is not one.
+pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+    let is_nginx = has_statement(text, "upstream ") || has_statement(text, "proxy_pass ");
+    is_nginx.then(|| Ok(upstreams(&parse_blocks(text)?)))
 }
 
-/// Empties `..._by_lua_block { }`: Lua has another syntax. Lines keep their numbers.
+/// Returns whether a statement in `text` starts with `prefix`.
+pub(super) fn has_statement(text: &str, prefix: &str) -> bool {
+    text.split(['\n', '{', ';'])
+        .any(|statement| statement.trim_start().starts_with(prefix))
+}
+
+/// Parses `text` into its top-level blocks.
+pub(super) fn parse_blocks(text: &str) -> Result<Vec<Block>, Diagnostic> {
+    nest(statements(&without_lua(text), &[';', '{', '}'])?)
+}
+
+/// Empties each `..._by_lua_block { }`, because Lua has another syntax. Line numbers are preserved.
 fn without_lua(text: &str) -> String {
     let mut parts = text.split_inclusive("_by_lua_block");
     let mut kept = parts.next().unwrap_or_default().to_owned();
@@ -56,15 +56,18 @@ fn without_lua(text: &str) -> String {
     kept
 }
 
-/// Behind the closing brace, apart from those in texts and comments.
+/// Returns the offset after the brace that closes a Lua block. Skips braces in strings and
+/// comments.
 fn lua_end(text: &str) -> Option<usize> {
-    let (mut left, mut depth) = (text, 0);
+    let (mut remaining, mut depth) = (text, 0);
     loop {
-        left = &left[left.find(['{', '}', '"', '\'', '[', '-'])?..];
-        let quote = left.chars().next()?;
+        remaining = &remaining[remaining.find(['{', '}', '"', '\'', '[', '-'])?..];
+        let quote = remaining.chars().next()?;
         let length = match quote {
-            _ if left.starts_with("--[[") || left.starts_with("[[") => left.find("]]")? + 2,
-            _ if left.starts_with("--") => left.find('\n')?,
+            _ if remaining.starts_with("--[[") || remaining.starts_with("[[") => {
+                remaining.find("]]")? + 2
+            }
+            _ if remaining.starts_with("--") => remaining.find('\n')?,
             '"' | '\'' => {
                 let mut is_escaped = true;
                 let is_end = |c: char| {
@@ -72,76 +75,25 @@ fn lua_end(text: &str) -> Option<usize> {
                     is_escaped = c == '\\' && !is_escaped;
                     is_end
                 };
-                left.find(is_end)? + 1
+                remaining.find(is_end)? + 1
             }
             _ => 1,
         };
         depth += i32::from(quote == '{') - i32::from(quote == '}');
-        left = &left[length..];
+        remaining = &remaining[length..];
         if depth == 0 && quote == '}' {
-            return Some(text.len() - left.len());
+            return Some(text.len() - remaining.len());
         }
     }
 }
 
-/// The servers of each `reverse_proxy` are words of its own, or of `to` within it.
-fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
-    let proxies = file.iter().flat_map(|block| {
-        if block
-            .words
-            .first()
-            .is_none_or(|word| word != "reverse_proxy")
-        {
-            return reverse_proxies(&block.inner);
-        }
-        let to = block.inner.iter().filter(|inner| inner.words[0] == "to");
-        let names = to.chain([block]).flat_map(|block| &block.words[1..]);
-        // Others say which requests it is for.
-        let names = names.filter(|name| !name.starts_with(['/', '*', '@']));
-        let server = |name: &String| Server {
-            name: name.clone(),
-            count: 1,
-            ..Server::default()
-        };
-        let is_other_transport = |inner: &Block| match &inner.words[..] {
-            [name, transport, ..] => name == "transport" && transport != "http",
-            _ => false,
-        };
-        let is_other = block.inner.iter().any(is_other_transport);
-        vec![Fleet {
-            system: "caddy",
-            not_http: is_other.then_some(NotHttp::OtherProtocol),
-            kind: "reverse_proxy".to_owned(),
-            name: "caddy".to_owned(),
-            line: block.line,
-            directives: block.inner.iter().flat_map(with_inner).collect(),
-            servers: names.map(server).collect(),
-            ..Fleet::default()
-        }]
-    });
-    proxies.collect()
-}
-
-/// A statement of Caddy, and those in its braces: `transport dial_timeout 3s`.
-fn with_inner(block: &Block) -> Vec<Directive> {
-    let inner = block
-        .inner
-        .iter()
-        .map(|Block { line, words, .. }| Directive {
-            line: *line,
-            text: format!("{} {}", block.words[0], words.join(" ")),
-        });
-    directives(block).into_iter().chain(inner).collect()
-}
-
-fn blocks(statements: Vec<Statement>) -> Result<Vec<Block>, String> {
+/// Builds the tree of blocks from a flat list of statements.
+fn nest(statements: Vec<Statement>) -> Result<Vec<Block>, Diagnostic> {
     let mut open = vec![Block::default()];
     for Statement { line, words, end } in statements {
         if end == '}' && !words.is_empty() {
-            return Err(format!(
-                "line {line}: `{}` does not end: write a `;`",
-                words.join(" ")
-            ));
+            let message = format!("`{}` does not end: write a `;`", words.join(" "));
+            return Err(Diagnostic::at_line(line, message));
         }
         if end != '}' {
             open.push(Block {
@@ -150,15 +102,17 @@ fn blocks(statements: Vec<Statement>) -> Result<Vec<Block>, String> {
                 inner: Vec::new(),
             });
         }
-        if open.len() > DEPTH_MAX {
-            return Err(format!(
-                "line {line}: more than {DEPTH_MAX} blocks within each other"
-            ));
+        if open.len() > MAX_DEPTH {
+            let message = format!("more than {MAX_DEPTH} blocks within each other");
+            return Err(Diagnostic::at_line(line, message));
         }
         if end != '{' {
             let closed = open.pop().unwrap_or_default();
             let Some(outer) = open.last_mut() else {
-                return Err(format!("line {line}: this `}}` closes nothing: remove it"));
+                return Err(Diagnostic::at_line(
+                    line,
+                    "this `}` closes nothing: remove it",
+                ));
             };
             outer.inner.push(closed);
         }
@@ -169,39 +123,43 @@ fn blocks(statements: Vec<Statement>) -> Result<Vec<Block>, String> {
     if open.is_empty() {
         return Ok(inner);
     }
-    Err(format!(
-        "line {line}: `{} {{` never ends: add a `}}`",
-        words.join(" ")
-    ))
+    let message = format!("`{} {{` never ends: add a `}}`", words.join(" "));
+    Err(Diagnostic::at_line(line, message))
 }
 
+/// Returns each `upstream` block, and an upstream with one server for each other pass target.
 fn upstreams(file: &[Block]) -> Vec<Fleet> {
-    let is_around = |block: &&Block| matches!(&*block.words[0], "http" | "stream");
-    let inside = file.iter().filter(is_around).flat_map(|block| &block.inner);
+    let is_context = |block: &&Block| matches!(&*block.words[0], "http" | "stream");
+    let inside = file
+        .iter()
+        .filter(is_context)
+        .flat_map(|block| &block.inner);
     let upstreams = file
         .iter()
         .chain(inside)
         .filter(|block| block.words[0] == "upstream");
-    let mut fleets: Vec<Fleet> = upstreams.map(|upstream| fleet(file, upstream)).collect();
-    let mut others = Vec::new();
-    names(file, &mut others);
-    for (line, name) in others {
-        if fleets.iter().all(|fleet| fleet.name != name) {
+    let mut upstreams: Vec<Fleet> = upstreams
+        .map(|upstream| build_upstream(file, upstream))
+        .collect();
+    let mut targets = Vec::new();
+    collect_targets(file, &mut targets);
+    for (line, name) in targets {
+        if upstreams.iter().all(|upstream| upstream.name != name) {
             let block = |word: &str, inner| Block {
                 line,
                 words: vec![word.to_owned(), name.to_owned()],
                 inner,
             };
-            fleets.push(fleet(
+            upstreams.push(build_upstream(
                 file,
                 &block("upstream", vec![block("server", Vec::new())]),
             ));
         }
     }
-    fleets
+    upstreams
 }
 
-/// Where requests go: an upstream, or a name that has no block of its own.
+/// Returns the upstream or host to which a statement such as `proxy_pass` sends requests.
 fn target(statement: &Block) -> Option<&str> {
     statement
         .words
@@ -210,42 +168,47 @@ fn target(statement: &Block) -> Option<&str> {
         .map(|target| host(target))
 }
 
-/// The targets of all blocks, with their lines. What variables stand for is not known.
-fn names<'b>(blocks: &'b [Block], found: &mut Vec<(usize, &'b str)>) {
+/// Collects the line and the target of every pass statement. Targets with variables are skipped,
+/// because their values are unknown.
+fn collect_targets<'b>(blocks: &'b [Block], targets: &mut Vec<(usize, &'b str)>) {
     for block in blocks {
-        found.extend(
+        targets.extend(
             target(block)
                 .filter(|name| !name.contains('$'))
                 .map(|name| (block.line, name)),
         );
-        names(&block.inner, found);
+        collect_targets(&block.inner, targets);
     }
 }
 
-fn fleet(file: &[Block], upstream: &Block) -> Fleet {
+fn build_upstream(file: &[Block], upstream: &Block) -> Fleet {
     let name = upstream.words.get(1).cloned().unwrap_or_default();
     let (servers, rules): (Vec<_>, Vec<_>) = upstream
         .inner
         .iter()
         .partition(|statement| statement.words[0] == "server");
-    let mut all = passing(file, &name);
-    // That for all other paths gets most requests.
+    let mut all = pass_contexts(file, &name);
+    // Simulate `location /`, which is assumed to get the most requests.
     all.sort_by_key(|(is_root, _)| !is_root);
     let mut all = all.into_iter().map(|(_, around)| around);
     let around = all.next().unwrap_or_default();
     let is_http = is_http(file, &name);
-    let is_other = |other: &&Block| !around.iter().any(|own| own.words == other.words);
-    let beside = all
+    let is_other = |other: &&Block| {
+        !around
+            .iter()
+            .any(|statement| statement.words == other.words)
+    };
+    let unapplied = all
         .flatten()
         .filter(is_other)
         .flat_map(directives)
         .collect();
-    let valid: BTreeMap<&str, &Block> = around
+    let effective: BTreeMap<&str, &Block> = around
         .into_iter()
         .chain(rules)
         .map(|statement| (&*statement.words[0], statement))
         .collect();
-    let limit = connections(file, valid.contains_key("zone"));
+    let limit = connection_limit(file, effective.contains_key("zone"));
     let server = |server: &Block| Server {
         name: server.words.get(1).cloned().unwrap_or_default(),
         count: 1,
@@ -257,20 +220,20 @@ fn fleet(file: &[Block], upstream: &Block) -> Fleet {
         kind: "upstream".to_owned(),
         name,
         line: upstream.line,
-        directives: valid
+        directives: effective
             .into_values()
             .flat_map(directives)
             .chain(limit)
             .collect(),
-        beside,
+        unapplied,
         servers: servers.into_iter().map(server).collect(),
         not_http: (!is_http).then_some(NotHttp::OtherProtocol),
         front: None,
     }
 }
 
-/// Whether every statement that passes requests to `upstream` is the `proxy_pass` of the HTTP
-/// module. The `proxy_pass` of the stream module takes an address without a scheme, and
+/// Returns whether every statement that passes requests to `upstream` is the `proxy_pass` of the
+/// HTTP module. The `proxy_pass` of the stream module takes an address without a scheme, and
 /// `fastcgi_pass`, `grpc_pass` and the like ignore the `proxy_*` directives.
 fn is_http(blocks: &[Block], upstream: &str) -> bool {
     blocks.iter().all(|block| match &block.words[..] {
@@ -288,15 +251,19 @@ fn is_http(blocks: &[Block], upstream: &str) -> bool {
     })
 }
 
-/// `worker_connections` is for each worker: it counts where each of them is a load balancer.
-fn connections(file: &[Block], has_zone: bool) -> Option<Directive> {
+/// Returns the directive for `worker_connections`. The limit is per worker, so it can be simulated
+/// only if each worker is a load balancer of its own. Otherwise the directive is one that is
+/// reported as not modeled.
+fn connection_limit(file: &[Block], has_zone: bool) -> Option<Directive> {
     let events = file.iter().filter(|block| block.words[0] == "events");
     let limit = events
         .flat_map(|events| &events.inner)
-        .find(|own| own.words[0] == "worker_connections")?;
-    let workers = file.iter().find(|own| own.words[0] == "worker_processes");
+        .find(|block| block.words[0] == "worker_connections")?;
+    let workers = file
+        .iter()
+        .find(|block| block.words[0] == "worker_processes");
     let workers = workers
-        .and_then(|own| own.words.get(1))
+        .and_then(|block| block.words.get(1))
         .map_or("1", String::as_str);
     let is_each = workers == "1" || workers != "auto" && !has_zone;
     let text = if is_each {
@@ -310,29 +277,29 @@ fn connections(file: &[Block], has_zone: bool) -> Option<Directive> {
     })
 }
 
-/// For each `proxy_pass` to an upstream: whether it is in `location /`, and the statements beside it, after those of the blocks
-/// around it.
-fn passing<'b>(blocks: &'b [Block], upstream: &str) -> Vec<(bool, Vec<&'b Block>)> {
+/// Returns, for each pass statement to `upstream`, whether it is within `location /`, and the
+/// statements that apply to it from the outermost block to the innermost.
+fn pass_contexts<'b>(blocks: &'b [Block], upstream: &str) -> Vec<(bool, Vec<&'b Block>)> {
     let is_here = blocks
         .iter()
         .any(|statement| target(statement) == Some(upstream));
     let inside = blocks.iter().flat_map(|block| {
-        let all = passing(&block.inner, upstream).into_iter();
-        all.map(|(is_root, own)| (is_root || block.words == ["location", "/"], own))
+        let all = pass_contexts(&block.inner, upstream).into_iter();
+        all.map(|(is_root, context)| (is_root || block.words == ["location", "/"], context))
     });
     let outer = || blocks.iter().filter(|statement| statement.inner.is_empty());
-    // Each has a copy of the statements around it.
     let all = is_here
         .then(|| (false, Vec::new()))
         .into_iter()
         .chain(inside)
-        .take(PASSES_MAX);
-    all.map(|(is_root, own)| (is_root, outer().chain(own).collect()))
+        .take(MAX_PASSES);
+    all.map(|(is_root, context)| (is_root, outer().chain(context).collect()))
         .collect()
 }
 
-/// The whole statement, and each of its parameters: `server weight 3`.
-fn directives(statement: &Block) -> Vec<Directive> {
+/// Flattens a statement into one directive for the whole and one per parameter, such as `server
+/// weight 3`.
+pub(super) fn directives(statement: &Block) -> Vec<Directive> {
     let Block { line, words, .. } = statement;
     let is_server = words[0] == "server";
     let is_parameter = |word: &&String| is_server || word.contains('=');
@@ -341,7 +308,7 @@ fn directives(statement: &Block) -> Vec<Directive> {
         .skip(1 + usize::from(is_server))
         .filter(is_parameter);
     let parameters = parameters.map(|word| format!("{} {}", words[0], word.replacen('=', " ", 1)));
-    // The key of a hash stands between the two.
+    // Drop the key in `hash KEY consistent`, so that one row of `directives.txt` matches.
     let is_ring = words[0] == "hash" && words.last().is_some_and(|word| word == "consistent");
     let whole = match words.join(" ") {
         _ if is_ring => "hash consistent".to_owned(),

@@ -1,4 +1,4 @@
-//! Configurations and the scenarios that they mean.
+//! Tests that configurations are imported as the expected scenarios.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,9 +10,10 @@ use sim_core::document::tables::take;
 use toml::Table;
 
 use super::*;
-use crate::tests::assert_says;
+use crate::tests::assert_import;
 
-/// Configurations by the names of their files, and their scenarios. What no configuration says is guessed alike in both.
+/// The text of each configuration in `cases` and of its expected scenario, by file name. The
+/// scenarios repeat the values that the import assumes.
 static CASES: LazyLock<BTreeMap<String, [String; 2]>> = LazyLock::new(|| {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/proxy/cases");
     let paths = fs::read_dir(folder)
@@ -35,8 +36,8 @@ fn scenario(text: &str) -> Scenario {
 #[test]
 fn configurations_become_scenarios() {
     for [file, expected] in CASES.values() {
-        let fleets = read(file).expect("a configuration").expect("valid");
-        let imported = imported(&fleets, None)
+        let upstreams = read(file).expect("a configuration").expect("valid");
+        let imported = imported(&upstreams, None)
             .expect("a fleet")
             .settings
             .to_string();
@@ -45,32 +46,69 @@ fn configurations_become_scenarios() {
 }
 
 #[test]
-fn configurations_say_what_is_stated() {
+fn configurations_are_imported_as_in_the_table() {
     let cases: Table = include_str!("tests.toml").parse().expect("TOML");
     for case in cases["file"].as_array().expect("a list") {
         let mut case = case.as_table().expect("a table").clone();
         let text = take(&mut case, "text").expect("a text");
         let text = text.as_str().expect("a text");
         let text = CASES.get(text).map_or(text, |[file, _]| file);
-        let fleets = read(text).expect("a configuration");
+        let upstreams = read(text).expect("a configuration");
         if let Some(backend) = take(&mut case, "backend") {
-            let Fleet { name, servers, .. } = &fleets.as_ref().expect("valid")[0];
+            let Fleet { name, servers, .. } = &upstreams.as_ref().expect("valid")[0];
             let servers: Vec<&str> = servers.iter().map(|server| &*server.name).collect();
             assert_eq!(
                 backend.as_str(),
                 Some(&*format!("{name}: {}", servers.join(" ")))
             );
         }
-        let found = fleets.and_then(|fleets| imported(&fleets, None));
-        if let Ok(found) = &found {
-            scenario(&found.settings.to_string());
+        let result = upstreams.and_then(|upstreams| imported(&upstreams, None));
+        if let Ok(imported) = &result {
+            scenario(&imported.settings.to_string());
         }
-        assert_says(found, &case);
+        assert_import(result.map_err(String::from), &case);
     }
 }
 
+/// Returns the directives that apply to the last backend of an HAProxy configuration.
+fn haproxy_directives(text: &str) -> Vec<String> {
+    let mut backends = read(text).expect("a configuration").expect("valid");
+    let backend = backends.pop().expect("a backend");
+    backend
+        .directives
+        .into_iter()
+        .map(|directive| directive.text)
+        .collect()
+}
+
 #[test]
-fn other_files_are_no_configurations() {
+fn haproxy_no_option_removes_an_inherited_option() {
+    let defaults = "defaults\n option redispatch\n option httpchk\nbackend b\n";
+    assert_eq!(
+        haproxy_directives(defaults),
+        ["option redispatch", "option httpchk"]
+    );
+    assert_eq!(
+        haproxy_directives(&format!("{defaults} no option redispatch\n")),
+        ["option httpchk"]
+    );
+}
+
+#[test]
+fn haproxy_backends_inherit_the_named_or_the_latest_defaults() {
+    let defaults = "defaults slow\n timeout server 60s\ndefaults fast\n timeout server 1s\n";
+    assert_eq!(
+        haproxy_directives(&format!("{defaults}backend b from slow\n")),
+        ["timeout server 60s"]
+    );
+    assert_eq!(
+        haproxy_directives(&format!("{defaults}backend b\n")),
+        ["timeout server 1s"]
+    );
+}
+
+#[test]
+fn other_files_are_not_configurations_and_huge_ones_are_bounded() {
     let long = "x".repeat(10 << 20);
     let log = "192.0.2.1 - - [10/Oct/2000:13:55:36 -0700] \"GET /a HTTP/1.1\" 200 2326\n";
     for text in [
@@ -108,6 +146,7 @@ fn other_files_are_no_configurations() {
         read(&aliases)
             .expect("YAML")
             .expect_err("2^30 nodes")
+            .to_string()
             .contains("too much")
     );
     let items = format!("[{}]", "1,".repeat(20_000));
@@ -117,6 +156,7 @@ fn other_files_are_no_configurations() {
         read(&copies)
             .expect("YAML")
             .expect_err("60 copies")
+            .to_string()
             .contains("too much")
     );
     let texts = |count: usize| {
@@ -130,18 +170,19 @@ fn other_files_are_no_configurations() {
         read(&texts(1_000))
             .expect("YAML")
             .expect_err("100 MB")
+            .to_string()
             .contains("too much")
     );
-    let fleets = read(&texts(100)).expect("YAML").expect("a cluster");
-    let said = fleets[0]
+    let upstreams = read(&texts(100)).expect("YAML").expect("a cluster");
+    let lengths = upstreams[0]
         .directives
         .iter()
         .map(|directive| directive.text.len());
-    assert!(said.sum::<usize>() < 1 << 20, "10 MB");
+    assert!(lengths.sum::<usize>() < 1 << 20, "10 MB");
 }
 
 proptest! {
-    /// Files that were cut off, and words of configurations in any order.
+    /// Truncates configurations and appends their words in random order.
     #[test]
     fn no_file_panics(
         case in any::<prop::sample::Index>(),
@@ -153,7 +194,7 @@ proptest! {
         let all: Vec<&str> = text.split_inclusive([' ', '\n', ';']).chain(["0 ", "-1 ", "1e999 ", "\" "]).collect();
         let mixed: String = words.iter().map(|word| *word.get(&all)).collect();
         for text in [&cut, &(cut.clone() + &mixed), &(text.clone() + &mixed)] {
-            drop(read(text).map(|found| found.and_then(|found| imported(&found, None))));
+            drop(read(text).map(|parsed| parsed.and_then(|parsed| imported(&parsed, None))));
         }
     }
 }

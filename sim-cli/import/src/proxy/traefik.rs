@@ -1,22 +1,26 @@
-//! Traefik: services of its dynamic configuration, in YAML or TOML.
+//! Parses Traefik's dynamic configuration in YAML or TOML. Each HTTP service is an upstream.
 
 use super::yaml::{self, Node};
 use super::{Fleet, Server, host};
+use crate::Diagnostic;
 
-pub fn fleets(text: &str) -> Option<Result<Vec<Fleet>, String>> {
+/// Returns the upstreams of a Traefik configuration, or `None` if `text` is not one.
+pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
     let is_traefik = text.contains("loadBalancer") && text.contains("services");
-    // The static file says only where the others are.
+    // The static configuration has no servers, but it may name the files that do.
     if !is_toml(text) && !is_traefik && text.contains("entryPoints") {
         let words = || text.split(|c: char| c.is_whitespace() || "=:\"'{}".contains(c));
-        let mut places = words().skip_while(|word| !["directory", "filename"].contains(word));
-        let place = places.by_ref().skip(1).find(|word| !word.is_empty());
-        let help = place.map_or_else(
+        let mut from_provider =
+            words().skip_while(|word| !["directory", "filename"].contains(word));
+        let path = from_provider.by_ref().skip(1).find(|word| !word.is_empty());
+        let help = path.map_or_else(
             || "ask it for them: curl localhost:8080/api/rawdata".to_owned(),
-            |place| format!("import {place}"),
+            |path| format!("import {path}"),
         );
         return Some(Err(format!(
             "this is the static file of Traefik, which has no servers: {help}"
-        )));
+        )
+        .into()));
     }
     (is_toml(text) || is_traefik).then(|| {
         read(text, |documents| {
@@ -30,9 +34,13 @@ fn is_toml(text: &str) -> bool {
         .any(|line| line.trim_start().starts_with("[http.services."))
 }
 
-/// What `read` makes of the documents of a text in YAML or TOML.
-pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, String> {
-    // JSON is YAML too; only the numbers of lines are lost.
+/// Parses `text` as YAML or TOML and passes its documents to `read`.
+///
+/// # Errors
+///
+/// Fails if the text is malformed or too large.
+pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Diagnostic> {
+    // TOML is converted to JSON, which is valid YAML. Only the line numbers are lost.
     let table = || {
         text.parse::<toml::Table>()
             .map_err(|error| error.message().to_owned())
@@ -46,13 +54,13 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
 }
 
 fn services(document: Node<'_>) -> Vec<Fleet> {
-    // The API has them without `http`, and names with their provider: `retry@file`.
+    // The API omits the `http` level and appends the provider to names, as in `retry@file`.
     let all = |kind: &'static str| document.get("http").unwrap_or(document).entries(kind);
-    let is_same = |one: &str, other: &str| one.split('@').next() == other.split('@').next();
-    let around = |name: &str, service: Node<'_>| {
+    let is_same = |name: &str, other: &str| name.split('@').next() == other.split('@').next();
+    let related_directives = |name: &str, service: Node<'_>| {
         let routers = all("routers").filter(|(_, router)| is_same(router.text_of("service"), name));
         let routers: Vec<Node<'_>> = routers.map(|(_, router)| router).collect();
-        // Routers may stand in another file.
+        // Without a router, which may be in another file, assume that all middlewares apply.
         let is_used = |(name, _): &(&str, Node<'_>)| {
             let mut used = routers
                 .iter()
@@ -61,27 +69,31 @@ fn services(document: Node<'_>) -> Vec<Fleet> {
         };
         let middlewares = all("middlewares")
             .filter(is_used)
-            .flat_map(|(_, one)| one.told("middleware"));
+            .flat_map(|(_, node)| node.to_directives("middleware"));
         let transport = service.text_of("load_balancer.servers_transport");
         let transports = all("servers_transports").filter(|(name, _)| is_same(name, transport));
         middlewares
-            .chain(transports.flat_map(|(_, one)| one.told("transport")))
+            .chain(transports.flat_map(|(_, node)| node.to_directives("transport")))
             .collect()
     };
     let server = |server: Node<'_>| Server {
         name: host(server.text_of("url")).to_owned(),
         count: 1,
-        directives: server.told("server"),
+        directives: server.to_directives("server"),
         ..Server::default()
     };
-    let fleet = |(name, service): (&str, Node<'_>)| Fleet {
+    let upstream = |(name, service): (&str, Node<'_>)| Fleet {
         system: "traefik",
         kind: "service".to_owned(),
         name: name.to_owned(),
         line: service.line(),
-        directives: [around(name, service), service.told("service")].concat(),
+        directives: [
+            related_directives(name, service),
+            service.to_directives("service"),
+        ]
+        .concat(),
         servers: service.items("load_balancer.servers").map(server).collect(),
         ..Fleet::default()
     };
-    all("services").map(fleet).collect()
+    all("services").map(upstream).collect()
 }

@@ -1,4 +1,4 @@
-//! YAML, and with it JSON, as trees that know their lines.
+//! Parses YAML, and therefore JSON, into trees with line numbers.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,37 @@ use saphyr::{MarkedYaml, YamlData, YamlLoader};
 use saphyr_parser::{Event, Parser, ScalarStyle, SpannedEventReceiver};
 
 use super::{Directive, rest};
+use crate::Diagnostic;
 
-/// Tables and lists within each other.
-const DEPTH_MAX: usize = 100;
-/// Memory for a file, with the copies of what has an anchor: a few lines of them could fill any [bytes].
-const SIZE_MAX: usize = 64 << 20;
-/// Of a value besides its text [bytes].
-const NODE: usize = 128;
+/// Maximum nesting depth of mappings and sequences.
+const MAX_DEPTH: usize = 100;
+/// Maximum memory for one file, including expanded aliases. Without a limit, a few lines of aliases
+/// could exhaust the memory.
+const MAX_BYTES: usize = 64 << 20;
+/// The estimated memory of a node, excluding its text.
+const NODE_BYTES: usize = 128;
 
+/// A scalar, sequence or mapping in a YAML document.
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'t>(&'t MarkedYaml<'t>);
 
-/// What `read` makes of the documents of a text.
-pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, String> {
+/// Parses `text` and passes its documents to `read`.
+///
+/// # Errors
+///
+/// Fails if the text is malformed, too deeply nested or too large.
+pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Diagnostic> {
     let (mut loader, mut size) = (YamlLoader::default(), 0);
     loader.early_parse(false);
     loader.allow_duplicate_keys(true);
-    // Lists and tables that are not read to their end, and all values with an anchor: its number, and their sizes.
+    // `open` has the anchor ID and the starting size of each unfinished collection. `anchored` has
+    // the size of each anchored value, by anchor ID. The ID 0 means no anchor.
     let (mut open, mut anchored) = (Vec::new(), BTreeMap::new());
     for event in Parser::new_from_str(text) {
         let (event, span) =
-            event.map_err(|error| format!("line {}: {}", error.marker().line(), error.info()))?;
+            event.map_err(|error| Diagnostic::at_line(error.marker().line(), error.info()))?;
         let before = size;
-        size += NODE;
+        size += NODE_BYTES;
         match &event {
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
                 open.push((*anchor, before));
@@ -43,14 +51,15 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
             }
             _ => {}
         }
-        // The loader keeps a copy of each.
+        // The loader keeps a copy of every anchored collection that contains this event.
         size += open.iter().filter(|(anchor, _)| *anchor > 0).count() * (size - before);
         let line = span.start.line();
         loader.on_event(event, span);
-        // Its only error left is that aliases stand for too much.
-        if open.len() > DEPTH_MAX || size > SIZE_MAX || loader.error().is_some() {
-            return Err(format!(
-                "line {line}: too much to read: leave only the fleet in the file"
+        // The only error that the loader can still report is excessive alias expansion.
+        if open.len() > MAX_DEPTH || size > MAX_BYTES || loader.error().is_some() {
+            return Err(Diagnostic::at_line(
+                line,
+                "too much to read: leave only the fleet in the file",
             ));
         }
     }
@@ -58,13 +67,13 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Str
     Ok(read(&documents.iter().map(Node).collect::<Vec<_>>()))
 }
 
-/// Whether a text needs no quotes.
+/// Returns whether `text` can be written without quotes.
 fn is_plain(text: &str) -> bool {
     text.chars()
         .all(|c| c.is_ascii_alphanumeric() || "._-+/".contains(c))
 }
 
-/// Keys and their values in one line.
+/// Formats `entries` as a mapping on one line.
 pub(super) fn table<'k>(entries: impl Iterator<Item = (&'k str, String)>) -> String {
     let entry = |(key, value)| {
         if is_plain(key) {
@@ -77,11 +86,12 @@ pub(super) fn table<'k>(entries: impl Iterator<Item = (&'k str, String)>) -> Str
 }
 
 impl<'t> Node<'t> {
+    /// Returns the line on which the node starts, counted from 1.
     pub fn line(self) -> usize {
         self.0.span.start.line()
     }
 
-    /// Whether both are the same place of the file.
+    /// Returns whether both are the same node of the document, not merely equal.
     pub fn is(self, other: Self) -> bool {
         std::ptr::eq(self.0, other.0)
     }
@@ -94,7 +104,8 @@ impl<'t> Node<'t> {
         }
     }
 
-    /// The value of a dotted key; of none itself. Keys may be written as in `lb_policy` or `lbPolicy`.
+    /// Returns the node at a dotted path, or this node if the path is empty. `lb_policy` also
+    /// matches `lbPolicy`.
     pub fn get(self, path: &str) -> Option<Self> {
         if path.is_empty() {
             return Some(self);
@@ -106,7 +117,7 @@ impl<'t> Node<'t> {
             .get(inner)
     }
 
-    /// Empty for lists and tables.
+    /// Returns the text of a scalar, or an empty string for a collection.
     pub fn text(self) -> &'t str {
         if let YamlData::Representation(text, ..) = self.data() {
             text
@@ -115,10 +126,12 @@ impl<'t> Node<'t> {
         }
     }
 
+    /// Returns the text of the scalar at `path`, or an empty string if there is none.
     pub fn text_of(self, path: &str) -> &'t str {
         self.get(path).map_or("", Self::text)
     }
 
+    /// Returns the entries of the mapping at `path`, or nothing if there is none.
     pub fn entries(self, path: &str) -> impl Iterator<Item = (&'t str, Self)> {
         let table = self.get(path).and_then(|node| node.data().as_mapping());
         table
@@ -127,14 +140,16 @@ impl<'t> Node<'t> {
             .map(|(key, value)| (Node(key).text(), Node(value)))
     }
 
+    /// Returns the items of the sequence at `path`, or nothing if there is none.
     pub fn items(self, path: &str) -> impl Iterator<Item = Self> {
         let list = self.get(path).and_then(|node| node.data().as_sequence());
         list.into_iter().flatten().map(Node)
     }
 
-    /// All of it in one line of YAML, without keys that are among these.
+    /// Formats the node on one line in YAML flow style, omitting the keys in `without` at any
+    /// depth.
     pub fn flow(self, without: &[&str]) -> String {
-        let is_kept = |key: &str| without.iter().all(|own| rest(key, own) != Some(""));
+        let is_kept = |key: &str| without.iter().all(|omitted| rest(key, omitted) != Some(""));
         match self.data() {
             YamlData::Mapping(_) => {
                 let entries = self.entries("").filter(|(key, _)| is_kept(key));
@@ -144,7 +159,7 @@ impl<'t> Node<'t> {
                 let items = self.items("").map(|item| item.flow(without));
                 format!("[{}]", items.collect::<Vec<_>>().join(", "))
             }
-            // Numbers and truth values have no quotes.
+            // Numbers and booleans must stay unquoted.
             YamlData::Representation(text, ScalarStyle::Plain, _) if is_plain(text) => {
                 text.to_string()
             }
@@ -152,7 +167,7 @@ impl<'t> Node<'t> {
         }
     }
 
-    /// All tables with one of these dotted keys, but for those inside such a table.
+    /// Returns the outermost mappings at or below this node that have one of `paths`.
     pub fn with(self, paths: &[&str]) -> Vec<Self> {
         if paths.iter().any(|path| self.get(path).is_some()) {
             return vec![self];
@@ -161,21 +176,22 @@ impl<'t> Node<'t> {
         inner.flat_map(|node| node.with(paths)).collect()
     }
 
-    /// Everything in it as `name.key value`. Tables are named too: an empty one can mean something.
-    pub fn told(self, name: &str) -> Vec<Directive> {
-        let items = self.items("").flat_map(|item| item.told(name));
+    /// Flattens the node into directives of the form `name.key value`. A mapping gets a directive
+    /// too, because an empty one can switch a feature on.
+    pub fn to_directives(self, name: &str) -> Vec<Directive> {
+        let items = self.items("").flat_map(|item| item.to_directives(name));
         let entries = self
             .entries("")
-            .flat_map(|(key, node)| node.told(&format!("{name}.{key:.100}")));
+            .flat_map(|(key, node)| node.to_directives(&format!("{name}.{key:.100}")));
         let inner = items.chain(entries).collect();
         if matches!(self.data(), YamlData::Sequence(_)) {
             return inner;
         }
-        // Aliases can repeat a long text many times.
-        let own = Directive {
+        // Truncate the value, because aliases can repeat a long text many times.
+        let directive = Directive {
             line: self.line(),
             text: format!("{name} {:.200}", self.text()),
         };
-        [vec![own], inner].concat()
+        [vec![directive], inner].concat()
     }
 }

@@ -1,4 +1,5 @@
-//! Requests as a run repeats them, and the formats of the files that have them.
+//! Connects a scenario's trace format to the log parser, and converts log entries into trace
+//! records.
 
 use sim_core::base::rng;
 use sim_core::base::time::{Nanos, SECOND};
@@ -6,18 +7,19 @@ use sim_core::config::{CsvColumns, TraceFormat};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::trace::{AUTO, LogKey};
 
-use super::log::{Entry, Log, NamedField, Part};
+use super::log::{Entry, LogFormat, NamedField, Part};
 use crate::REQUESTS_HEADER;
 
-/// A recorded request, after its arrival [ns] from the origin of the file: negative if it was before the first time in the file.
-/// A run works out the arrival in the record.
+/// A recorded request and its arrival time in nanoseconds, on the clock of the file. The arrival
+/// can be negative. The replay later fills in the record's own `at_ns`.
 pub type Request = (i64, TraceRecord);
 
+/// Converts a log entry into a request. Only a successful request has a service time.
 pub fn request(entry: &Entry<'_>) -> Request {
-    // A time shorter than the clock of the trace is recorded as 0.
+    // A duration below the log's resolution is logged as 0.
     let service_ns = entry
         .at_server_ns
-        .filter(|_| entry.is_good())
+        .filter(|_| entry.is_success())
         .map(|ns| ns.max(1));
     let key = entry.log.key.map(|part| hash(entry.text(part).as_bytes()));
     (
@@ -30,8 +32,8 @@ pub fn request(entry: &Entry<'_>) -> Request {
     )
 }
 
-/// The format of a file that starts with `head`.
-pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
+/// Returns the parser for a file in `format` that starts with `head`.
+pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
     let field = |part, name: &str, unit_ns| NamedField {
         part,
         name: name.to_owned(),
@@ -55,10 +57,10 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
                 fields.extend(name.as_ref().map(|name| field(part, name, unit_ns)));
             }
             let header = head.lines().next().ok_or("is empty")?;
-            Log::stated(header, &fields).map_err(|error| {
+            LogFormat::from_csv_header(header, &fields).map_err(|error| {
                 let help = "; it looks like a log: write format = \"access_log\"";
                 error
-                    + if Log::recognise(head, &[]).is_ok() {
+                    + if LogFormat::recognize(head, &[]).is_ok() {
                         help
                     } else {
                         ""
@@ -72,7 +74,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
         } => {
             let unit_ns = request_time_unit_ns.filter(|unit_ns| *unit_ns != AUTO);
             let took = unit_ns.map(|_| field(Part::Took, "", unit_ns));
-            let mut log = Log::recognise(head, took.as_slice())?;
+            let mut log = LogFormat::recognize(head, took.as_slice())?;
             log.stamp = stamp.unwrap_or(log.stamp);
             log.key = Some(if *key == LogKey::Client {
                 Part::Client
@@ -80,7 +82,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
                 Part::Key
             });
             if request_time_unit_ns.is_none() {
-                log.forget_times();
+                log.drop_durations();
             } else if !log.has(Part::Took) {
                 return Err("its lines have no request time; write format.access_log.request_time = \"none\", and the \
                             servers' distributions decide"
@@ -89,7 +91,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
             Ok(log)
         }
         TraceFormat::Mooncake => {
-            let log = Log::recognise(head, &[])?;
+            let log = LogFormat::recognize(head, &[])?;
             log.has(Part::Prompt)
                 .then_some(log)
                 .ok_or("its lines have no hash_ids".to_owned())
@@ -97,11 +99,17 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<Log, String> {
     }
 }
 
-/// What a reader of the results should know of a file that starts with `head`.
-pub fn notes(format: &TraceFormat, log: &Log, head: &str) -> Vec<String> {
+/// Returns warnings about a trace file that starts with `head`, to be shown with the results.
+pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
     let TraceFormat::Csv(columns) = format else {
         let text = "if they include waits in queues, `lbsim import` works out the service times";
-        let note = || format!("{}: {}; {text}", log.name, log.describe_took());
+        let note = || {
+            format!(
+                "{}: {}; {text}",
+                log.name,
+                log.describe_response_time_field()
+            )
+        };
         return Vec::from_iter(log.has(Part::Took).then(note));
     };
     let is_used = columns.service.is_some() && columns.key.is_some();
@@ -111,14 +119,14 @@ pub fn notes(format: &TraceFormat, log: &Log, head: &str) -> Vec<String> {
         .take(1_000)
         .filter_map(|line| log.time(line))
         .collect();
-    let at_once = times
+    let simultaneous = times
         .windows(2)
         .filter(|pair| pair[0] == pair[1] && pair[0].1 >= SECOND)
         .count();
-    let whole = "its times are whole seconds: the requests of a second arrive at the same moment";
+    let coarse = "its times are whole seconds: the requests of a second arrive at the same moment";
     let notes = [
         (head.starts_with(REQUESTS_HEADER) && !is_used, unused),
-        (at_once * 2 > times.len(), whole),
+        (simultaneous * 2 > times.len(), coarse),
     ];
     notes
         .into_iter()
@@ -127,8 +135,10 @@ pub fn notes(format: &TraceFormat, log: &Log, head: &str) -> Vec<String> {
         .collect()
 }
 
-/// FNV-1a, then mixed, as its high bits are weak for short keys. The hash of the standard library may change with its
-/// version, and results with it.
+/// Hashes a request key with FNV-1a, followed by a mixing step because its high bits are weak for
+/// short keys.
+///
+/// The hasher of the standard library may change between Rust versions, which would change results.
 pub fn hash(key: &[u8]) -> u64 {
     let fnv = key.iter().fold(0xCBF2_9CE4_8422_2325, |hash: u64, &byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3)

@@ -1,12 +1,12 @@
-//! Recorded requests: logs, and any CSV file.
+//! Replays recorded requests from access logs and CSV files.
 
-mod formats; // what the lines hold
-pub(crate) mod log; // logs of load balancers and services
-mod order; // requests in order of arrival
-pub(crate) mod reader; // the lines of a file
-mod replay; // window, scale, loop
-mod times; // times as text
-mod wrapped; // logs inside other files
+mod envelopes;
+mod formats;
+pub(crate) mod log;
+mod order;
+pub(crate) mod reader;
+mod replay;
+mod times;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,22 +23,26 @@ use reader::TraceFile;
 pub use reader::{SkippedLines, Source};
 use replay::Replay;
 
-/// Requests from which the rate of a trace is measured: less than a second.
-const MEASURED_MAX: u64 = 1_000_000;
+/// Maximum number of requests from which the rate of a trace is measured. Reading them takes less
+/// than a second.
+const MAX_RATE_SAMPLE: u64 = 1_000_000;
 
 /// Opens a file by its path.
 pub type Open = fn(&Path) -> io::Result<Source>;
 
-/// The traces of a command. Each run reads its file line by line. Only files whose lines are not in order of arrival
-/// are read into memory, once for all runs.
+/// Opens the traces of all runs of a command, and collects their skipped lines.
+///
+/// Each run streams its file line by line. A file that is not in order of arrival, or that has LLM
+/// prompts, is loaded into memory once and shared by all runs.
 pub struct Traces {
     open: Open,
-    /// `None`: the lines are in order.
+    /// The loaded traces by path, format and window. `None` marks a file that can be streamed.
     sorted: Mutex<BTreeMap<String, Option<Arc<Sorted>>>>,
     skipped: reader::Report,
 }
 
 impl Traces {
+    /// Creates an empty set of traces that opens files with `open`.
     pub fn new(open: Open) -> Self {
         Self {
             open,
@@ -47,7 +51,7 @@ impl Traces {
         }
     }
 
-    /// Opens `path`, which is `config.file` relative to the working directory.
+    /// Opens a trace for one run. `path` is `config.file`, resolved against the working directory.
     pub fn open(&self, path: &Path, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
         let (path, report) = (path.to_owned(), Arc::clone(&self.skipped));
         let file = TraceFile {
@@ -66,7 +70,8 @@ impl Traces {
         Ok(Box::new(Replay::new(file, sorted)?))
     }
 
-    /// Arrivals a second in a run that ends at `end_ns`, before the trace is scaled; `None` if it can be read only once.
+    /// Returns the arrivals per second, before scaling, of a run that ends at `end_ns`. Returns
+    /// `None` for a pipe, which can be read only once.
     pub fn rate(
         &self,
         path: &Path,
@@ -82,7 +87,7 @@ impl Traces {
             if count == 0 {
                 config.check_start(record.at_ns, end_ns)?;
             }
-            if record.at_ns >= end_ns || count == MEASURED_MAX {
+            if record.at_ns >= end_ns || count == MAX_RATE_SAMPLE {
                 last_ns = last_ns.min(record.at_ns);
                 break;
             }
@@ -91,6 +96,7 @@ impl Traces {
         Ok(Some(count as f64 / seconds(last_ns) / config.scale_rate))
     }
 
+    /// Returns the line statistics of each file that was read.
     pub fn skipped(&self) -> Vec<SkippedLines> {
         self.skipped
             .lock()
@@ -112,17 +118,17 @@ impl Traces {
             config.window_ns
         );
         // Other runs wait for the first one instead of sorting the file again.
-        let mut known = self.sorted.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(sorted) = known.get(&name) {
+        let mut cache = self.sorted.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(sorted) = cache.get(&name) {
             return Ok(sorted.clone());
         }
         let sorted = Sorted::load(file)?.map(Arc::new);
-        known.insert(name, sorted.clone());
+        cache.insert(name, sorted.clone());
         Ok(sorted)
     }
 }
 
-/// Whether a file can be read only once.
+/// Returns whether `path` is a pipe or a similar file that can be read only once.
 fn is_pipe(path: &Path) -> bool {
     path.exists() && !path.is_file() && !path.is_dir()
 }

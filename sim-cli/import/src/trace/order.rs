@@ -1,4 +1,5 @@
-//! Requests in order of arrival.
+//! Yields the requests of a trace in order of arrival, by streaming the file or by sorting it in
+//! memory.
 
 use std::sync::Arc;
 
@@ -6,17 +7,17 @@ use sim_core::model::key_parts::RecordedPrompt;
 use sim_core::model::trace::TimeOrigin;
 
 use super::formats::{Request, request};
-use super::log::Entry;
-use super::reader::{CHECKED_MAX, Reader, TraceFile};
+use super::log::{BadLine, Entry};
+use super::reader::{MAX_CHECKED_LINES, Reader, TraceFile};
 
-/// Most requests that are sorted in memory: less than 2 GB.
-const SORTED_MAX: usize = 20_000_000;
+/// Maximum number of requests that are sorted in memory. They take less than 2 GB.
+const MAX_SORTED: usize = 20_000_000;
 
-/// Gives the next request.
-pub type Requests = Box<dyn FnMut() -> Result<Option<Request>, String> + Send + Sync>;
+/// Returns the next request on each call, and `None` at the end.
+pub type RequestStream = Box<dyn FnMut() -> Result<Option<Request>, String> + Send + Sync>;
 
-/// Reads a file whose lines are in order of arrival.
-pub fn streamed(mut reader: Reader) -> Requests {
+/// Streams a file that is in order of arrival. A line that goes back in time counts as bad.
+pub fn stream_requests(mut reader: Reader) -> RequestStream {
     let mut last_ns = i64::MIN;
     Box::new(move || {
         while let Some((at_ns, record)) = reader.next(request)? {
@@ -25,9 +26,7 @@ pub fn streamed(mut reader: Reader) -> Requests {
                 return Ok(Some((at_ns, record)));
             }
             let late_ns = at_ns.abs_diff(last_ns);
-            reader.reject(&format!(
-                "is {late_ns} ns earlier than a line above it; sort the lines by time"
-            ))?;
+            reader.reject(BadLine::OutOfOrder { late_ns })?;
         }
         Ok(None)
     })
@@ -36,34 +35,37 @@ pub fn streamed(mut reader: Reader) -> Requests {
 /// The requests of a window, sorted in memory.
 pub struct Sorted {
     requests: Vec<Request>,
-    /// What they ask a language model.
+    /// The LLM prompts to which the requests refer by index.
     pub prompts: Arc<[RecordedPrompt]>,
-    /// First arrival in the file [ns], which may be before the window.
+    /// The first arrival in the file, which may precede the window.
     pub first_ns: i64,
 }
 
 impl Sorted {
-    /// `None`: the lines are in order, and can be read while the run goes on.
+    /// Loads and sorts a trace. Returns `None` if the file can be streamed instead.
     pub fn load(file: &TraceFile) -> Result<Option<Self>, String> {
         let (config, mut reader) = (&file.config, file.read()?);
-        // The first line that is earlier than one above it. Prompts must be known before the run.
-        let mut late = config.states_tokens().then(|| config.file.clone());
+        // The location of the first line that is out of order. A file with prompts is always
+        // loaded, because the run needs them in advance.
+        let mut first_unordered = config.states_tokens().then(|| config.file.clone());
         let (mut first_ns, mut last_ns) = (i64::MAX, i64::MIN);
-        // Errors in a file in order are left to the replay, which may end before them.
-        while (late.is_some() || reader.skipped.lines < CHECKED_MAX)
+        // In an ordered file, errors are left to the replay, which may end before it reaches them.
+        while (first_unordered.is_some() || reader.skipped.lines < MAX_CHECKED_LINES)
             && let Ok(Some((at_ns, _))) = reader.next(request)
         {
             if at_ns < last_ns {
-                late.get_or_insert_with(|| reader.place());
+                first_unordered.get_or_insert_with(|| reader.location());
             }
             (first_ns, last_ns) = (first_ns.min(at_ns), last_ns.max(at_ns));
             // Only a window needs the first arrival of the whole file.
-            if late.is_some() && config.window_ns.is_none() {
+            if first_unordered.is_some() && config.window_ns.is_none() {
                 break;
             }
         }
         drop(reader);
-        let Some(place) = late else { return Ok(None) };
+        let Some(location) = first_unordered else {
+            return Ok(None);
+        };
         let start_ns = if config.origin() == TimeOrigin::Zero {
             0
         } else {
@@ -82,9 +84,9 @@ impl Sorted {
                 prompts.extend(prompt);
                 requests.push((at_ns, record));
             }
-            if requests.len() > SORTED_MAX {
+            if requests.len() > MAX_SORTED {
                 return Err(format!(
-                    "{place}: the requests are not in order of arrival, and more than {SORTED_MAX} are too \
+                    "{location}: the requests are not in order of arrival, and more than {MAX_SORTED} are too \
                      many to sort in memory; sort the lines by time, or use a part of the file: \
                      window = \"0s..60s\""
                 ));
@@ -102,10 +104,10 @@ impl Sorted {
     }
 }
 
-/// The requests of a file from the first one on.
-pub fn requests(file: &TraceFile, sorted: Option<&Arc<Sorted>>) -> Result<Requests, String> {
+/// Returns a stream that starts at the first request of the trace.
+pub fn requests(file: &TraceFile, sorted: Option<&Arc<Sorted>>) -> Result<RequestStream, String> {
     let Some(sorted) = sorted.cloned() else {
-        return Ok(streamed(file.read()?));
+        return Ok(stream_requests(file.read()?));
     };
     let mut numbers = 0..sorted.requests.len();
     Ok(Box::new(move || {

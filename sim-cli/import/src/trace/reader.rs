@@ -11,62 +11,64 @@ use serde::Serialize;
 use sim_core::base::text::counted;
 use sim_core::config::TraceConfig;
 
-use super::log::{Entry, Log};
-use super::{Open, formats, wrapped};
+use super::log::{BadLine, Entry, LogFormat};
+use super::{Open, envelopes, formats};
 
-/// Longest line [bytes]. What is beyond is not kept, and the line is bad.
-const LINE_MAX: usize = 1 << 20;
+/// Maximum length of a line. A longer line is truncated and counts as bad.
+const MAX_LINE_BYTES: usize = 1 << 20;
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
-/// The part of a file by which its format is recognised [bytes], behind the first line: that may be damaged, and of any length.
-const HEAD: u64 = 1 << 18;
-/// Lines of a file that are looked at to see whether they are in order of time: some seconds.
-pub const CHECKED_MAX: u64 = 10_000_000;
+/// How much of a file is used to detect its format. This excludes the first line, which may be
+/// damaged and arbitrarily long.
+const HEAD_BYTES: u64 = 1 << 18;
+/// How many lines are checked for their order before a file is streamed. This takes a few seconds.
+pub const MAX_CHECKED_LINES: u64 = 10_000_000;
 
-/// How many lines of a trace were read, and how many of them were no requests.
+/// Statistics on the lines of a trace that were read and skipped.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct SkippedLines {
     /// The file as written in the scenario.
     pub file: String,
-    /// All lines read, without the header.
+    /// The number of lines read, excluding the header.
     pub lines: u64,
+    /// The number of lines that were malformed or out of order.
     pub bad_lines: u64,
-    /// File, line and reason of the first of each kind.
+    /// The file, line number and reason of the first bad line of each kind.
     pub first_bad_lines: Vec<String>,
-    /// That reason, and how many lines are of the kind.
+    /// The reason and the number of lines for each entry of `first_bad_lines`.
     #[serde(skip)]
-    kinds: Vec<(String, u64)>,
-    /// Lines of a log that are about something else than a request.
+    kinds: Vec<(BadLine, u64)>,
+    /// The number of valid lines that do not describe a request to a server.
     pub other_lines: u64,
+    /// Whether the end of the file was reached.
     pub read_to_end: bool,
-    /// What else one should know of the file.
+    /// Further warnings about the file.
     pub notes: Vec<String>,
 }
 
-/// By file, from the reader that read most lines.
+/// The line statistics by file name, from the reader that got furthest in each file.
 pub type Report = Arc<Mutex<BTreeMap<String, SkippedLines>>>;
 
 impl SkippedLines {
-    /// Lines that are no requests. The rest of a long file, which nobody has looked at, counts as one.
+    /// Returns the number of skipped lines. The unchecked remainder of a long file counts as one.
     pub fn left_out(&self) -> u64 {
-        self.bad_lines + self.other_lines + u64::from(self.has_rest())
+        self.bad_lines + self.other_lines + u64::from(self.has_unchecked_lines())
     }
 
+    /// Returns whether there are skipped lines or warnings to show to the user.
     pub fn is_news(&self) -> bool {
         self.left_out() > 0 || !self.notes.is_empty()
     }
 
-    const fn has_rest(&self) -> bool {
-        !self.read_to_end && self.lines >= CHECKED_MAX
+    const fn has_unchecked_lines(&self) -> bool {
+        !self.read_to_end && self.lines >= MAX_CHECKED_LINES
     }
-}
 
-impl fmt::Display for SkippedLines {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the warnings and the line counts, one sentence each.
+    pub(crate) fn summary(&self) -> Vec<String> {
         let Self {
             file,
             lines,
             bad_lines,
-            first_bad_lines,
             other_lines,
             ..
         } = self;
@@ -80,31 +82,48 @@ impl fmt::Display for SkippedLines {
                 "{file}: {lines} lines read, skipped: {bad_lines} bad, {other_lines} about something else"
             ));
         }
-        if self.has_rest() {
-            let rest =
-                "  later lines were not read: sort the file by time if they may go back in it";
-            text.push(rest.to_owned());
+        text
+    }
+
+    /// Returns the sentences that explain the counts in [`Self::summary`].
+    pub(crate) fn details(&self) -> Vec<String> {
+        let mut text = Vec::new();
+        if self.has_unchecked_lines() {
+            let hint = "later lines were not read: sort the file by time if they may go back in it";
+            text.push(hint.to_owned());
         }
-        for (line, (_, count)) in first_bad_lines.iter().zip(&self.kinds) {
-            text.push(format!("  {line} ({})", counted(*count, "such line")));
+        for (line, (_, count)) in self.first_bad_lines.iter().zip(&self.kinds) {
+            text.push(format!("{line} ({})", counted(*count, "such line")));
         }
-        f.write_str(&text.join("\n"))
+        text
     }
 }
 
+impl fmt::Display for SkippedLines {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut lines = self.summary();
+        lines.extend(self.details().iter().map(|detail| format!("  {detail}")));
+        f.write_str(&lines.join("\n"))
+    }
+}
+
+/// The content of an input file.
 pub type Source = Box<dyn Read + Send + Sync>;
 
 /// The file of a trace, which may be read several times.
 pub struct TraceFile {
+    /// Opens `path`.
     pub open: Open,
     /// `config.file` relative to the working directory.
     pub path: PathBuf,
+    /// The trace settings of the scenario.
     pub config: TraceConfig,
-    /// Gets the skipped lines of each reader when it is dropped.
+    /// Receives the line statistics of each reader when it is dropped.
     pub report: Report,
 }
 
 impl TraceFile {
+    /// Opens the file and returns a reader at its start.
     pub fn read(&self) -> Result<Reader, String> {
         let Self {
             open,
@@ -130,34 +149,40 @@ impl TraceFile {
     }
 }
 
+/// Parses a log or CSV file line by line.
 pub struct Reader {
     source: BufReader<Source>,
-    /// The present line, and its number from 1.
+    /// The current line.
     text: Vec<u8>,
+    /// The number of the current line, counted from 1.
     number: u64,
     header: Vec<u8>,
-    pub log: Log,
+    /// The format of the file.
+    pub log: LogFormat,
     bad_lines_max: f64,
+    /// The statistics of the lines read so far.
     pub skipped: SkippedLines,
     report: Report,
 }
 
 impl Reader {
-    /// `recognise` finds the format in the first lines.
+    /// Creates a reader for the file named `file`. `recognize` detects the format from the first
+    /// lines.
     pub fn new(
         source: Source,
         file: &str,
         bad_lines_max: f64,
-        recognise: impl FnOnce(&str) -> Result<Log, String>,
+        recognize: impl FnOnce(&str) -> Result<LogFormat, String>,
     ) -> Result<Self, String> {
-        let wrong = |error: &dyn fmt::Display| format!("{file}: {error}");
-        let (head, source) = wrapped::unwrapped(source).map_err(|error| wrong(&error))?;
+        let in_file = |error: &dyn fmt::Display| format!("{file}: {error}");
+        let (head, source) =
+            envelopes::remove_envelopes(source).map_err(|error| in_file(&error))?;
         let mut reader = Self {
             source: BufReader::new(source),
             text: Vec::new(),
             number: 0,
             header: Vec::new(),
-            log: recognise(&head).map_err(|error| wrong(&error))?,
+            log: recognize(&head).map_err(|error| in_file(&error))?,
             bad_lines_max,
             skipped: SkippedLines {
                 file: file.to_owned(),
@@ -176,42 +201,43 @@ impl Reader {
         Ok(reader)
     }
 
-    /// What `read` makes of the next request.
+    /// Passes the next request to `read` and returns the result, or `None` at the end of the file.
     pub fn next<T>(&mut self, mut read: impl FnMut(&Entry<'_>) -> T) -> Result<Option<T>, String> {
         while self.read_line()? {
             self.skipped.lines += 1;
             if self.text.starts_with(b"#Fields:") {
-                self.log.rename(&String::from_utf8_lossy(&self.text));
+                self.log
+                    .update_columns(&String::from_utf8_lossy(&self.text));
             }
-            // Paths and names of clients may be in Latin-1, or anything.
+            // Paths and user agents can be in any encoding.
             let line = String::from_utf8_lossy(&self.text);
-            let parsed = if self.text.len() > LINE_MAX {
-                Err("is longer than 1 MiB".to_owned())
+            let parsed = if self.text.len() > MAX_LINE_BYTES {
+                Err(BadLine::TooLong)
             } else {
                 self.log.parse(line.trim(), self.skipped.lines)
             };
             match parsed.map(|entry| entry.as_ref().map(&mut read)) {
-                Ok(Some(found)) => return Ok(Some(found)),
+                Ok(Some(value)) => return Ok(Some(value)),
                 Ok(None) => self.skipped.other_lines += 1,
-                // Several files were joined to one.
+                // The header repeats where files were concatenated.
                 Err(_) if self.text == self.header => self.skipped.lines -= 1,
-                Err(reason) => self.reject(&reason)?,
+                Err(reason) => self.reject(reason)?,
             }
         }
         self.skipped.read_to_end = true;
         self.check(self.skipped.lines).map(|()| None)
     }
 
-    /// Reads the next line that is not blank; false at the end of the file.
+    /// Reads the next line that is not blank. Returns false at the end of the file.
     fn read_line(&mut self) -> Result<bool, String> {
         let failed = |error| format!("{}: {error}", self.skipped.file);
         loop {
             self.text.clear();
-            let mut start = (&mut self.source).take(LINE_MAX as u64 + 1);
+            let mut start = (&mut self.source).take(MAX_LINE_BYTES as u64 + 1);
             if start.read_until(b'\n', &mut self.text).map_err(failed)? == 0 {
                 return Ok(false);
             }
-            if self.text.len() > LINE_MAX && !self.text.ends_with(b"\n") {
+            if self.text.len() > MAX_LINE_BYTES && !self.text.ends_with(b"\n") {
                 self.source.skip_until(b'\n').map_err(failed)?;
             }
             self.number += 1;
@@ -224,26 +250,27 @@ impl Reader {
         }
     }
 
-    pub fn place(&self) -> String {
+    /// Returns the position of the current line as `file:line`.
+    pub fn location(&self) -> String {
         format!("{}:{}", self.skipped.file, self.number)
     }
 
-    pub fn reject(&mut self, reason: &str) -> Result<(), String> {
+    /// Counts the current line as bad. Fails if too many lines are bad.
+    pub fn reject(&mut self, reason: BadLine) -> Result<(), String> {
         self.skipped.bad_lines += 1;
         let mut kinds = self.skipped.kinds.iter_mut();
-        if let Some((_, count)) = kinds.find(|(known, _)| kind(known) == kind(reason)) {
+        if let Some((_, count)) = kinds.find(|(first, _)| first.is_same_kind(&reason)) {
             *count += 1;
         } else {
-            self.skipped.kinds.push((reason.to_owned(), 1));
-            self.skipped
-                .first_bad_lines
-                .push(format!("{}: {reason}", self.place()));
+            let description = format!("{}: {reason}", self.location());
+            self.skipped.first_bad_lines.push(description);
+            self.skipped.kinds.push((reason, 1));
         }
-        // The first few lines may all be bad.
+        // Assume at least 1,000 lines, so that a few bad lines at the start do not end the import.
         self.check(self.skipped.lines.max(1_000))
     }
 
-    /// Refuses the file if more than the allowed share of `lines` is bad.
+    /// Fails if the bad lines exceed the allowed fraction of `lines`.
     fn check(&self, lines: u64) -> Result<(), String> {
         let bad = self.skipped.bad_lines;
         if bad as f64 <= self.bad_lines_max * lines as f64 {
@@ -265,28 +292,24 @@ impl Reader {
 impl Drop for Reader {
     fn drop(&mut self) {
         let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = report.entry(self.skipped.file.clone()).or_default();
-        if known.lines <= self.skipped.lines {
-            known.clone_from(&self.skipped);
+        let previous = report.entry(self.skipped.file.clone()).or_default();
+        if previous.lines <= self.skipped.lines {
+            previous.clone_from(&self.skipped);
         }
     }
 }
 
-/// The field, if one is wrong, and what is wrong: the words between them differ from line to line.
-fn kind(reason: &str) -> (Option<&str>, Option<&str>) {
-    (reason.split(' ').next(), reason.rsplit(' ').next())
-}
-
-/// The start of a file as text without its last, cut line, and all of the file.
+/// Returns the start of a file as text, in whole lines, and a reader for the entire decompressed
+/// file.
 pub fn peek(source: Source) -> io::Result<(String, Source)> {
-    let mut source = BufReader::new(decompressed(source)?);
+    let mut source = BufReader::new(decompress(source)?);
     let mut head = Vec::new();
     (&mut source)
-        .take(16 * LINE_MAX as u64)
+        .take(16 * MAX_LINE_BYTES as u64)
         .read_until(b'\n', &mut head)?;
-    let length = (&mut source).take(HEAD).read_to_end(&mut head)?;
+    let length = (&mut source).take(HEAD_BYTES).read_to_end(&mut head)?;
     let end = match head.iter().rposition(|byte| *byte == b'\n') {
-        Some(end) if length as u64 == HEAD => end,
+        Some(end) if length as u64 == HEAD_BYTES => end,
         _ => head.len(),
     };
     let text = String::from_utf8_lossy(&head[..end])
@@ -295,8 +318,9 @@ pub fn peek(source: Source) -> io::Result<(String, Source)> {
     Ok((text, Box::new(Cursor::new(head).chain(source))))
 }
 
-/// The bytes of a file. gzip, zstd and the UTF-16 of PowerShell are recognised by the first bytes, not by the file name.
-pub fn decompressed(source: Source) -> io::Result<Source> {
+/// Decodes gzip, zstd and UTF-16, which PowerShell writes. The encoding is detected from the first
+/// bytes, not from the file name.
+pub fn decompress(source: Source) -> io::Result<Source> {
     let mut file = BufReader::new(source);
     Ok(match file.fill_buf()? {
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => Box::new(DecodeReaderBytes::new(file)),
@@ -306,7 +330,7 @@ pub fn decompressed(source: Source) -> io::Result<Source> {
     })
 }
 
-/// Reads frame after frame: `ruzstd` ends after the first one.
+/// A zstd reader for files with several frames. The reader of `ruzstd` stops after the first one.
 struct Zstd(BufReader<Source>, ruzstd::decoding::FrameDecoder);
 
 impl Read for Zstd {

@@ -1,4 +1,4 @@
-//! A trace as a run uses it: the window starts at time 0, is scaled, and repeats if it is a loop.
+//! Feeds a trace to a run: shifts its window to time 0, scales it, and repeats it if requested.
 
 use std::sync::Arc;
 
@@ -8,32 +8,36 @@ use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::model::key_parts::RecordedPrompt;
 use sim_core::model::trace::TimeOrigin;
 
-use super::order::{Requests, Sorted, requests};
+use super::order::{RequestStream, Sorted, requests};
 use super::reader::TraceFile;
 
-/// Requests that may arrive at one moment. Tests need no million of them.
-const AT_ONCE_MAX: u64 = if cfg!(test) { 1_000 } else { 1_000_000 };
+/// How far the number of requests may exceed one per nanosecond. Tests use a low limit.
+const MAX_SIMULTANEOUS: u64 = if cfg!(test) { 1_000 } else { 1_000_000 };
 
+/// The state of one run's replay of a trace.
 pub struct Replay {
-    requests: Requests,
+    requests: RequestStream,
     file: TraceFile,
-    /// `None`: the lines are in order.
+    /// `None` if the file is streamed.
     sorted: Option<Arc<Sorted>>,
-    /// The time in the file that counts as 0 [ns]; `None`: the first arrival.
+    /// The time in the file that counts as 0. If it is `None`, the first arrival sets it.
     origin_ns: Option<i64>,
-    /// Start of the present pass through the window, before scaling [ns].
+    /// The start of the current pass through the window, before scaling.
     start_ns: Nanos,
-    /// Requests of this pass, and the first and last arrival from its start [ns].
+    /// The number of requests in the current pass.
     count: u64,
+    /// The first arrival of the current pass, relative to its start.
     first_ns: Nanos,
+    /// The latest arrival of the current pass, relative to its start.
     last_ns: Nanos,
-    /// Requests of all passes.
+    /// The number of requests in all passes.
     total: u64,
-    /// Of the last request that had a service time [ns].
+    /// The most recent service time in the trace.
     service_ns: Option<Nanos>,
 }
 
 impl Replay {
+    /// Starts a replay of `file`, from memory if `sorted` is given.
     pub fn new(file: TraceFile, sorted: Option<Arc<Sorted>>) -> Result<Self, String> {
         let first_ns = sorted.as_ref().map(|sorted| sorted.first_ns);
         Ok(Self {
@@ -54,7 +58,8 @@ impl Replay {
         })
     }
 
-    /// The next request of this pass, its arrival counted from the start of the window.
+    /// Returns the next request of the current pass, with scaled times, or `None` at the end of the
+    /// pass.
     fn next_of_pass(&mut self) -> Result<Option<TraceRecord>, String> {
         while let Some((arrived_ns, record)) = (self.requests)()? {
             let mut at_ns = arrived_ns.abs_diff(*self.origin_ns.get_or_insert(arrived_ns));
@@ -68,7 +73,8 @@ impl Replay {
                 at_ns = inside_ns;
             }
             self.service_ns = record.service_ns.or(self.service_ns);
-            // Failed requests have none: they get that of another.
+            // A failed request has no service time and reuses the previous one. Skip it if there is
+            // none yet.
             if self.service_ns.is_none() && self.file.config.states_service() {
                 continue;
             }
@@ -85,8 +91,8 @@ impl Replay {
                 ..
             } = &self.file.config;
             let at_ns = scale(self.start_ns.saturating_add(at_ns), 1.0 / scale_rate);
-            if self.total > at_ns.saturating_add(AT_ONCE_MAX) {
-                // Clocks tell no more apart.
+            if self.total > at_ns.saturating_add(MAX_SIMULTANEOUS) {
+                // The simulation clock cannot separate that many arrivals.
                 return Err(format!(
                     "{file}: {} requests in {at_ns} ns are more than one a nanosecond: lower scale_rate",
                     self.total
@@ -125,7 +131,7 @@ impl TraceSource for Replay {
         if !self.file.config.repeat {
             return Ok(None);
         }
-        // Without a window, a mean gap follows the last arrival.
+        // Without a window, the next pass starts one mean interarrival time after the last arrival.
         let span_ns = self.last_ns - self.first_ns;
         let length_ns = match self.file.config.window_ns {
             Some((from_ns, to_ns)) => to_ns - from_ns,
@@ -149,7 +155,7 @@ impl TraceSource for Replay {
     }
 }
 
-/// `ns` times `factor`, rounded; exact if the factor is 1.
+/// Returns `ns` times `factor`, rounded. The result is exact if the factor is 1.
 fn scale(ns: Nanos, factor: f64) -> Nanos {
     if (factor - 1.0).abs() < f64::EPSILON {
         ns

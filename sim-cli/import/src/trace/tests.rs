@@ -1,4 +1,5 @@
-//! Wrong lines, loops, compressed files and random bytes. `tests/all/trace.rs` tests the formats.
+//! Tests of bad lines, loops, compressed files and random input. `tests/all/trace.rs` tests the
+//! formats.
 
 use std::io::Write;
 
@@ -6,14 +7,15 @@ use proptest::prelude::*;
 use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{CsvColumns, TraceFormat};
 
-use super::order::streamed;
+use super::order::stream_requests;
 use super::*;
 
 fn open(path: &Path) -> io::Result<Source> {
     Ok(Box::new(std::fs::File::open(path)?))
 }
 
-/// Columns `at` [s], `work` [ms], `user`; any number of bad lines.
+/// Returns a CSV format with the columns `at` in seconds, `work` in milliseconds and `user`. It
+/// allows any number of bad lines.
 fn csv() -> TraceConfig {
     let columns = CsvColumns {
         time: "at".into(),
@@ -30,20 +32,20 @@ fn csv() -> TraceConfig {
 }
 
 struct Read {
-    /// Arrivals [ns].
+    /// Arrival times.
     times: Vec<Nanos>,
     error: Option<String>,
     skipped: SkippedLines,
 }
 
-/// Reads up to `most` requests, or up to the first error.
-fn read(bytes: &[u8], config: &TraceConfig, most: usize) -> Read {
+/// Reads up to `limit` requests, or up to the first error.
+fn read(bytes: &[u8], config: &TraceConfig, limit: usize) -> Read {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     file.write_all(bytes).expect("written");
     let traces = Traces::new(open);
     let mut times = Vec::new();
     let done = traces.open(file.path(), config).and_then(|mut trace| {
-        while times.len() < most
+        while times.len() < limit
             && let Some(record) = trace.next()?
         {
             times.push(record.at_ns);
@@ -121,7 +123,7 @@ fn bad_lines_are_reported_and_skipped() {
     }
 }
 
-/// Two logs in one file, each in order: `cat a b`.
+/// Two ordered logs in one file, as from `cat a b`.
 #[test]
 fn joined_logs_are_replayed_in_order_of_time() {
     for (format, log, requests) in [
@@ -133,19 +135,19 @@ fn joined_logs_are_replayed_in_order_of_time() {
         if format != "csv" {
             config.format = TraceFormat::named(format).expect("a format");
         }
-        let [one, two] =
+        let [single, joined] =
             [log.to_owned(), log.repeat(2)].map(|text| read(text.as_bytes(), &config, 99));
         assert_eq!(
-            (one.times.len(), two.times.len(), two.error),
+            (single.times.len(), joined.times.len(), joined.error),
             (requests, 2 * requests, None)
         );
-        assert!(two.times.is_sorted(), "{format}: {:?}", two.times);
+        assert!(joined.times.is_sorted(), "{format}: {:?}", joined.times);
         assert_eq!(
-            (two.skipped.lines, two.skipped.left_out()),
+            (joined.skipped.lines, joined.skipped.left_out()),
             (2 * requests as u64, 0)
         );
-        // Where only the second is known, the second log has other times within it.
-        let mut times = two.times;
+        // Whole-second timestamps are spread differently in the second copy.
+        let mut times = joined.times;
         times.dedup();
         let is_spread = log.ends_with("1,0.5\n");
         assert_eq!(
@@ -162,7 +164,7 @@ fn joined_logs_are_replayed_in_order_of_time() {
     }
 }
 
-/// A late line in a part that was not looked at before is bad.
+/// A line that is out of order counts as bad if the file is already being streamed.
 #[test]
 fn late_lines_of_a_stream_are_reported() {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
@@ -175,15 +177,15 @@ fn late_lines_of_a_stream_are_reported() {
         config: csv(),
         report: reader::Report::default(),
     };
-    let mut next = streamed(file.read().expect("a trace"));
+    let mut next = stream_requests(file.read().expect("a trace"));
     assert_eq!(
         std::iter::from_fn(move || next().expect("readable")).count(),
         2
     );
-    let found = file.report.lock().expect("whole")["shop.csv"].to_string();
+    let report = file.report.lock().expect("whole")["shop.csv"].to_string();
     assert!(
-        found.contains("shop.csv:3: is 1000000000 ns earlier than a line above it"),
-        "{found}"
+        report.contains("shop.csv:3: is 1000000000 ns earlier than a line above it"),
+        "{report}"
     );
 }
 
@@ -223,9 +225,9 @@ fn the_rate_of_a_trace_is_measured() {
     assert!((measured - 0.75).abs() < 0.01, "{measured}");
 }
 
-/// A hopeless file is not read to its end.
+/// A file with only bad lines is rejected early.
 #[test]
-fn wrong_files_are_refused() {
+fn unusable_files_are_rejected() {
     let hopeless = "at,work,user\n".to_owned() + &"x,1,a\n".repeat(100_000);
     let strict = TraceConfig {
         bad_lines_max: 0.01,
@@ -319,7 +321,7 @@ fn zstd(bytes: &[u8]) -> Vec<u8> {
     ruzstd::encoding::compress_to_vec(bytes, ruzstd::encoding::CompressionLevel::Uncompressed)
 }
 
-/// Several compressed files in one are read to the end; a damaged one is an error.
+/// Concatenated compressed streams are read to the end. A truncated one is an error.
 #[test]
 fn compressed_files_are_read() {
     let row = |i: u32| format!("{i},1,u{i}\n");
@@ -327,8 +329,8 @@ fn compressed_files_are_read() {
     let second: String = (40_000..50_000).map(row).collect();
     for compress in [gzip, zstd] {
         let bytes = [compress(first.as_bytes()), compress(second.as_bytes())].concat();
-        let found = read(&bytes, &csv(), usize::MAX);
-        assert_eq!((found.times.len(), found.error), (50_000, None));
+        let result = read(&bytes, &csv(), usize::MAX);
+        assert_eq!((result.times.len(), result.error), (50_000, None));
         let error = read(&bytes[..bytes.len() / 2], &csv(), usize::MAX)
             .error
             .expect("cut off");
@@ -336,7 +338,7 @@ fn compressed_files_are_read() {
     }
 }
 
-/// Parts of files in all formats, some of them wrong in every format.
+/// Fragments of files in all formats. Some are invalid in every format.
 const PIECES: [&str; 13] = [
     "at,work,user\n",
     "app,func,end_timestamp,duration\n",
@@ -356,8 +358,8 @@ const PIECES: [&str; 13] = [
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// Goal: no file makes a reader panic, go back in time, or lose a line without counting it.
-    /// Method: random pieces and bytes, plain and compressed, damaged or not, in every format.
+    /// No input makes a reader panic, go back in time, or lose a line without counting it. The
+    /// inputs are random fragments and bytes, optionally compressed and corrupted.
     #[test]
     fn no_bytes_make_a_reader_panic(
         pieces in proptest::collection::vec(prop_oneof![

@@ -1,11 +1,11 @@
-//! Times written as text, converted exactly where possible.
+//! Parses timestamps and durations, exactly where possible.
 
 use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
-/// A time of `unit_ns`, rounded to the nearest ns.
+/// Parses a number of `unit_ns` and rounds it to the nearest nanosecond.
 ///
-/// Plain decimals are converted exactly: seconds since 1970 with nine decimals have more digits than an `f64`. Numbers
-/// with an exponent are converted through `f64`.
+/// Plain decimals are converted exactly, because a Unix time with nine decimals has more digits
+/// than an `f64`. Numbers with an exponent are converted through `f64`.
 pub fn parse_nanos(text: &str, unit_ns: Nanos) -> Option<Nanos> {
     if text.contains(['e', 'E']) {
         let ns = text.parse::<f64>().ok()? * unit_ns as f64;
@@ -24,7 +24,7 @@ pub fn parse_nanos(text: &str, unit_ns: Nanos) -> Option<Nanos> {
         })
     };
     let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
-    // Further decimals matter for no unit.
+    // Digits beyond the 18th are below a nanosecond in every unit.
     let decimals = decimals.get(..18).unwrap_or(decimals);
     let fraction = 2 * u128::from(number(decimals)?) * u128::from(unit_ns);
     let scale = 10_u128.pow(decimals.len() as u32);
@@ -33,8 +33,8 @@ pub fn parse_nanos(text: &str, unit_ns: Nanos) -> Option<Nanos> {
         .checked_add(((fraction + scale) / (2 * scale)) as Nanos)
 }
 
-/// A date and time [ns since 1970], such as `2023-11-16 18:15:46.68`, `2023-11-16T18:15:46+01:00` or
-/// `10/Oct/2000:13:55:36 -0700`.
+/// Parses a date and time into nanoseconds since the Unix epoch. Examples are `2023-11-16
+/// 18:15:46.68`, `2023-11-16T18:15:46+01:00` and `10/Oct/2000:13:55:36 -0700`.
 pub fn parse_date_time(text: &str) -> Option<i64> {
     let text = if text.contains('/') {
         log_time(text)?
@@ -53,7 +53,8 @@ pub fn parse_date_time(text: &str) -> Option<i64> {
         .checked_sub(parse_zone(zone)? * SECOND.cast_signed())
 }
 
-/// `10/Oct/2000:13:55:36 -0700` as `2000-10-10 13:55:36-0700`. HAProxy writes no zone.
+/// Converts `10/Oct/2000:13:55:36 -0700` to `2000-10-10 13:55:36-0700`. The zone is optional,
+/// because HAProxy writes none.
 fn log_time(text: &str) -> Option<String> {
     let (date, time) = text.split_once(':')?;
     let [day, month, year] = date.split('/').collect::<Vec<_>>().try_into().ok()?;
@@ -61,8 +62,10 @@ fn log_time(text: &str) -> Option<String> {
     Some(format!("{year}-{month:02}-{day} {}", time.replace(' ', "")))
 }
 
-/// The time of a line in any log [ns since 1970], and its resolution [ns]. A number is seconds, or whatever unit gives a year of
-/// this century; `unit_ns`: the unit, if that is known.
+/// Parses a log timestamp. Returns the nanoseconds since the Unix epoch and the resolution.
+///
+/// A number is in `unit_ns`. If that is 0, the unit is the one that puts the number in this
+/// century.
 pub fn parse_stamp(text: &str, unit_ns: Nanos) -> Option<(i64, Nanos)> {
     let text = text.trim_matches(['[', ']', '"']);
     let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
@@ -88,7 +91,7 @@ pub fn parse_stamp(text: &str, unit_ns: Nanos) -> Option<(i64, Nanos)> {
     Some((ns, (unit_ns / 10_u64.pow(digits as u32)).max(1)))
 }
 
-/// Seconds ahead of UTC, from `Z`, `-0700`, `-07:00` or `-07`.
+/// Parses a zone such as `Z`, `-0700`, `-07:00` or `-07` into seconds ahead of UTC.
 fn parse_zone(text: &str) -> Option<i64> {
     let digits = text.replace([':', 'Z'], "");
     let (hours, minutes) = match digits.len() {
@@ -109,11 +112,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_mean_what_is_stated() {
+    fn times_are_parsed_as_in_the_table() {
         let cases: toml::Table = include_str!("times.toml").parse().expect("TOML");
         for (kind, texts) in &cases {
             for (text, expected) in texts.as_table().expect("a table") {
-                let found = match &**kind {
+                let actual = match &**kind {
                     "dates" => parse_date_time(text).map(|ns| ns.to_string()),
                     "stamps" => parse_stamp(text, 0).map(|(ns, unit_ns)| format!("{ns} {unit_ns}")),
                     unit => {
@@ -121,7 +124,7 @@ mod tests {
                     }
                 };
                 assert_eq!(
-                    Some(&*found.unwrap_or_default()),
+                    Some(&*actual.unwrap_or_default()),
                     expected.as_str(),
                     "{kind}: {text}"
                 );

@@ -1,8 +1,10 @@
-//! Logs of load balancers, web servers and services. The format is recognised by the lines.
+//! Parses the access logs of load balancers, web servers and services. The format is detected from
+//! the first lines.
 
-mod known; // the formats of programs
-mod names; // what a named field means
-pub(crate) mod split; // the fields of a line
+mod bad_line;
+mod builtin_formats;
+pub(crate) mod split;
+mod structured;
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -15,66 +17,77 @@ use sim_core::document::units::parse_duration;
 use sim_core::model::key_parts::{BLOCK, RecordedPrompt};
 use sim_core::model::trace::Stamp;
 
-pub use names::{meaning, text as field_text};
+pub use bad_line::BadLine;
+use bad_line::ValueKind;
+pub use structured::{Meaning, meaning, text as field_text};
 
 use super::times::{parse_date_time, parse_nanos, parse_stamp};
 
-/// Lines from which a format is recognised.
-const SAMPLE: usize = 1_000;
+/// The number of lines from which the format is detected.
+const SAMPLE_LINES: usize = 1_000;
 
-/// No request takes longer: a year [ns].
-const LENGTH_MAX: Nanos = 366 * 86_400 * SECOND;
+/// The longest plausible duration of a request: one year.
+const MAX_DURATION_NS: Nanos = 366 * 86_400 * SECOND;
 
 settings! {
-    /// What a line may say of a request.
+    /// A property of a request that a log line can record.
     #[derive(Copy, Eq)]
     pub enum Part {
+        /// The timestamp of the start or the end of the request.
         "time" => Time;
-        /// From the arrival at the load balancer to the end: a length, or the moment at which it began.
+        /// The response time at the load balancer. The field holds a duration, or the time at which
+        /// the request began.
         "took" => Took;
-        /// Of that, until the request was sent to a server.
+        /// The part of the response time before the request was sent to a server.
         "waited" => Waited;
-        /// Of that, until the server had answered.
+        /// The part of the response time that was spent waiting for the server.
         "service" => Service;
+        /// The HTTP status code.
         "status" => Status;
         /// The group of servers among which the load balancer selected.
         "backend" => Backend;
+        /// The server that handled the request.
         "server" => Server;
+        /// The request key for hashing policies, usually the path.
         "key" => Key;
+        /// The address of the client.
         "client" => Client;
-        /// What a line is about: some programs have several for a request.
+        /// The kind of line, for programs that write several lines per request.
         "kind" => Kind;
-        /// Tokens of a request to a language model.
+        /// The number of prompt tokens of an LLM request.
         "prompt" => Prompt;
-        /// Tokens of the answer.
+        /// The number of output tokens of an LLM request.
         "output" => Output;
     }
 }
 
 const PARTS: usize = Part::WORDS.len();
-/// Parts that are lengths of time.
-const LENGTHS: [Part; 3] = [Part::Took, Part::Waited, Part::Service];
+/// The parts that are durations.
+const DURATIONS: [Part; 3] = [Part::Took, Part::Waited, Part::Service];
 
-/// A field that the user names, and the unit of its values [ns].
+/// A log field that the user names with `--field`.
 #[derive(Clone, Debug)]
 pub struct NamedField {
+    /// What the field holds.
     pub part: Part,
+    /// The name or number of the field. Empty if only the unit is given.
     pub name: String,
+    /// The time unit of the values, if the user gave one.
     pub unit_ns: Option<Nanos>,
 }
 
 impl FromStr for NamedField {
     type Err = String;
 
-    /// `took=req.latency:us`
+    /// Parses `PART=NAME` or `PART=NAME:UNIT`, such as `took=req.latency:us`.
     fn from_str(text: &str) -> Result<Self, String> {
-        let names = Part::WORDS[..9].join(", ");
-        let form = || format!("write PART=NAME or PART=NAME:UNIT; parts are {names}");
+        let part_names = Part::WORDS[..9].join(", ");
+        let form = || format!("write PART=NAME or PART=NAME:UNIT; parts are {part_names}");
         let (part, name) = text.split_once('=').ok_or_else(form)?;
         let part = Part::named(part).ok_or_else(form)?;
         let with_unit = name.rsplit_once(':').map(|(name, text)| (name, unit(text)));
         let (name, unit_ns) = with_unit
-            .filter(|found| found.1.is_some())
+            .filter(|split| split.1.is_some())
             .unwrap_or((name, None));
         Ok(Self {
             part,
@@ -84,23 +97,24 @@ impl FromStr for NamedField {
     }
 }
 
-/// A field of a line.
+/// The position of a field within a line.
 #[derive(Clone, Debug)]
 struct Field {
-    /// Its number, if it has no name.
+    /// The name of the field, or its number if it has none.
     name: String,
-    /// From the time in brackets on, or from the first field.
+    /// The index of the field. In a text log, it counts from the timestamp in brackets.
     number: usize,
-    /// Some numbers of `0/0/0/27/27`, or one half of `shop/web1`: the first one, and the one after the last.
+    /// For a field such as `0/0/0/27/27` or `shop/web1`, the start and the exclusive end of the
+    /// items to use.
     inner: Option<(usize, usize)>,
-    /// [ns]; 0: the text shows it.
+    /// The time unit of the values, or 0 if each value shows its own.
     unit_ns: Nanos,
 }
 
 impl Field {
     fn new(columns: &[Column], number: usize, unit_ns: Nanos) -> Self {
         Self {
-            name: columns[number].0.clone(),
+            name: columns[number].name.clone(),
             number,
             inner: None,
             unit_ns,
@@ -108,29 +122,36 @@ impl Field {
     }
 }
 
-/// By [`Part`].
+/// The field of each [`Part`], indexed by `part as usize`.
 type Fields = [Option<Field>; PARTS];
 
-/// The name of a field, or its number, and what some lines have there.
-type Column = (String, Vec<String>);
+/// One field across the sampled lines.
+pub struct Column {
+    /// The name of the field, or its number if it has none.
+    name: String,
+    values: Vec<String>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Syntax {
-    /// Fields between blanks, quotes and brackets.
+    /// Fields separated by spaces, and grouped by quotes or brackets.
     Text,
+    /// One JSON object per line.
     Json,
     /// Columns with this separator.
     Table(u8),
 }
 
+/// A log format, which can parse lines into [`Entry`] values.
 #[derive(Clone, Debug)]
-pub struct Log {
-    /// The program, for people.
+pub struct LogFormat {
+    /// The name of the program that wrote the log, for messages.
     pub name: &'static str,
-    /// The program, for a scenario; empty: unknown.
+    /// The name of that program in scenarios. Empty unless it is a known load balancer.
     pub system: &'static str,
+    /// Whether timestamps mark the start or the end of a request.
     pub stamp: Stamp,
-    /// Of the lines' times [ns].
+    /// The resolution of the timestamps.
     pub resolution_ns: Nanos,
     /// The part that is the key of a request.
     pub key: Option<Part>,
@@ -138,30 +159,33 @@ pub struct Log {
     fields: Fields,
 }
 
+/// One logged request.
 #[derive(Clone, Debug)]
 pub struct Entry<'a> {
-    pub log: &'a Log,
-    /// Start or end [ns since 1970].
+    /// The format of the line.
+    pub log: &'a LogFormat,
+    /// The timestamp in nanoseconds since the Unix epoch. [`LogFormat::stamp`] says what it marks.
     pub stamp_ns: i64,
-    /// From the arrival at the load balancer to the end [ns].
+    /// The response time at the load balancer.
     pub took_ns: Option<Nanos>,
-    /// Until the request was sent to a server [ns].
+    /// The time from the arrival until the request was sent to a server.
     pub waited_ns: Nanos,
-    /// From then on, until the server had answered [ns]: its own queue included.
+    /// The time that the server took to respond, including its own queue.
     pub at_server_ns: Option<Nanos>,
-    /// 0: no answer.
+    /// The HTTP status code, or 0 if there was no response.
     pub status: u16,
+    /// The prompt, if this is an LLM request.
     pub prompt: Option<RecordedPrompt>,
-    /// By [`Part`].
+    /// The raw text of each [`Part`], indexed by `part as usize`.
     texts: [Cow<'a, str>; PARTS],
 }
 
 impl Entry<'_> {
-    /// What the line says of a part; empty: nothing.
+    /// Returns the text of a part, or an empty string if the line does not have it.
     pub fn text(&self, part: Part) -> &str {
         let text = &*self.texts[part as usize];
         match part {
-            // After retries, NGINX names all servers: `192.0.2.1:80, 192.0.2.2:80`.
+            // After retries, NGINX lists every server tried: `192.0.2.1:80, 192.0.2.2:80`.
             Part::Server => text.rsplit([',', ' ']).next().unwrap_or(text),
             // The path in `GET /a HTTP/1.1`.
             Part::Key => {
@@ -170,7 +194,7 @@ impl Entry<'_> {
                     .and_then(|(_, rest)| rest.rsplit_once(" HTTP/"));
                 path.map_or(text, |(path, _)| path)
             }
-            // Each connection has a port of its own.
+            // Drop the port, which differs for each connection of a client.
             Part::Client if text.parse::<SocketAddr>().is_ok() => {
                 text.rsplit_once(':').map_or(text, |(host, _)| host)
             }
@@ -178,24 +202,26 @@ impl Entry<'_> {
         }
     }
 
-    /// Answered by a server, and in full: other times tell how patient somebody was. 499 is a client that went away.
-    pub const fn is_good(&self) -> bool {
+    /// Returns whether the request got a complete response other than a 5xx. The duration of any
+    /// other request may only reflect a timeout. NGINX logs 499 if the client disconnects.
+    pub const fn is_success(&self) -> bool {
         matches!(self.status, 100..=498)
     }
 
-    /// When it reached the load balancer [ns since 1970].
+    /// Returns when the request reached the load balancer, in nanoseconds since the Unix epoch.
     pub fn arrived_ns(&self) -> i64 {
         let took_ns = self.took_ns.filter(|_| self.log.stamp == Stamp::End);
         self.stamp_ns.saturating_sub_unsigned(took_ns.unwrap_or(0))
     }
 }
 
-impl Log {
-    /// Recognises the format of a file by its first lines. Fields that the user names come first.
-    pub fn recognise(head: &str, named: &[NamedField]) -> Result<Self, String> {
+impl LogFormat {
+    /// Detects the format of a file from its first lines. The fields in `named` override the
+    /// detection.
+    pub fn recognize(head: &str, named: &[NamedField]) -> Result<Self, String> {
         let lines = head.lines().map(str::trim).filter(|line| !line.is_empty());
-        let mut lines: Vec<&str> = lines.take(SAMPLE).collect();
-        let header = names::hidden_header(&lines);
+        let mut lines: Vec<&str> = lines.take(SAMPLE_LINES).collect();
+        let header = structured::implicit_header(&lines);
         if let Some(header) = &header {
             lines.retain(|line| !line.starts_with('#'));
             lines.insert(0, header);
@@ -212,22 +238,25 @@ impl Log {
                         lbsim new --service p50=42ms,p99=300ms"
                 .to_owned());
         }
-        // Any line may be damaged or of another program.
+        // Decide by majority, because any line may be damaged or come from another program.
         let is_object = |line: &&str| line.starts_with('{') && line.ends_with('}');
         let (objects, texts): (Vec<&str>, Vec<&str>) = lines.iter().copied().partition(is_object);
-        let requests = known::requests(&texts);
+        let requests = builtin_formats::request_fields(&texts);
         let (columns, syntax) = if objects.len() > requests.len() {
-            (names::of_objects(&lines), Syntax::Json)
-        } else if let Some(separator) = names::separator(first, named, header.is_some()) {
-            (names::of_table(&lines, separator), Syntax::Table(separator))
+            (structured::json_columns(&lines), Syntax::Json)
+        } else if let Some(separator) = structured::separator(first, named, header.is_some()) {
+            (
+                structured::table_columns(&lines, separator),
+                Syntax::Table(separator),
+            )
         } else if requests.is_empty() {
             return Err(format!(
                 "is no log that lbsim knows; its first line is `{first:.100}`"
             ));
         } else {
-            (known::columns(requests), Syntax::Text)
+            (builtin_formats::columns(requests), Syntax::Text)
         };
-        let mut log = names::log(&columns, syntax, &lines, named)?;
+        let mut log = structured::log(&columns, syntax, &lines, named)?;
         let times = lines.iter().filter_map(|line| log.time(line));
         let resolution_ns = times.map(|(_, resolution_ns)| resolution_ns).min();
         log.resolution_ns = resolution_ns.ok_or_else(|| {
@@ -236,9 +265,9 @@ impl Log {
         Ok(log)
     }
 
-    /// The format of a CSV file with this header, in which only these columns count.
-    pub fn stated(header: &str, named: &[NamedField]) -> Result<Self, String> {
-        let columns = names::of_table(&[header], b',');
+    /// Returns the format of a CSV file with this header, using only the `named` columns.
+    pub fn from_csv_header(header: &str, named: &[NamedField]) -> Result<Self, String> {
+        let columns = structured::table_columns(&[header], b',');
         let mut fields = [const { None }; PARTS];
         for NamedField {
             part,
@@ -246,7 +275,7 @@ impl Log {
             unit_ns,
         } in named
         {
-            fields[*part as usize] = Some(names::field(name, &columns, unit_ns.unwrap_or(0))?);
+            fields[*part as usize] = Some(structured::field(name, &columns, unit_ns.unwrap_or(0))?);
         }
         let key = fields[Part::Key as usize].as_ref().map(|_| Part::Key);
         let (name, system, stamp, syntax) = ("", "", Stamp::Start, Syntax::Table(b','));
@@ -261,34 +290,35 @@ impl Log {
         })
     }
 
-    /// Follows a comment that names the columns of the lines below it.
-    pub fn rename(&mut self, comment: &str) {
-        let header = names::hidden_header(&[comment, "-"]).unwrap_or_default();
-        let columns = names::of_table(&[&header], b' ');
+    /// Updates the field positions from a W3C `#Fields:` comment, which can change within a file.
+    pub fn update_columns(&mut self, comment: &str) {
+        let header = structured::implicit_header(&[comment, "-"]).unwrap_or_default();
+        let columns = structured::table_columns(&[&header], b' ');
         for field in &mut self.fields {
-            let renamed = |old: Field| names::field(&old.name, &columns, old.unit_ns).ok();
+            let renamed = |old: Field| structured::field(&old.name, &columns, old.unit_ns).ok();
             *field = field.take().and_then(renamed);
         }
     }
 
-    /// Whether a line is the header of a table.
+    /// Returns whether `line` is the header of a table.
     pub fn is_header(&self, line: &str) -> bool {
         matches!(self.syntax, Syntax::Table(_)) && self.time(line).is_none()
     }
 
-    /// Reads arrivals only.
-    pub fn forget_times(&mut self) {
-        for part in LENGTHS {
+    /// Drops all duration fields, so that only arrivals are read.
+    pub fn drop_durations(&mut self) {
+        for part in DURATIONS {
             self.fields[part as usize] = None;
         }
     }
 
+    /// Returns whether the format has a field for `part`.
     pub const fn has(&self, part: Part) -> bool {
         self.fields[part as usize].is_some()
     }
 
-    /// Where the response times come from, for people.
-    pub fn describe_took(&self) -> String {
+    /// Describes which field holds the response times, for the import notes.
+    pub fn describe_response_time_field(&self) -> String {
         let Some(Field { name, unit_ns, .. }) = &self.fields[Part::Took as usize] else {
             return "no response times".to_owned();
         };
@@ -305,74 +335,83 @@ impl Log {
         format!("response times from field {name}{after}{unit}")
     }
 
-    /// The request to a server in a line; `None`: it is about something else, as some lines of services are, or the load balancer
-    /// answered by itself. `number`: that of the line.
-    pub fn parse<'a>(&'a self, line: &'a str, number: u64) -> Result<Option<Entry<'a>>, String> {
+    /// Parses the line with the given `number`.
+    ///
+    /// Returns `None` if the line is not about a request, or if the load balancer itself sent a
+    /// successful response.
+    pub fn parse<'a>(&'a self, line: &'a str, number: u64) -> Result<Option<Entry<'a>>, BadLine> {
         let mut texts = match self.texts(line) {
             _ if line.starts_with('#') => return Ok(None),
-            _ if self.system == "haproxy" && known::is_news(line) => return Ok(None),
+            _ if self.system == "haproxy" && builtin_formats::is_haproxy_event(line) => {
+                return Ok(None);
+            }
             texts => texts?,
         };
         texts
             .iter_mut()
-            .filter(|text| is_nothing(text))
+            .filter(|text| is_placeholder(text))
             .for_each(|text| *text = "".into());
         let text = |part: Part| &*texts[part as usize];
-        // k6 writes of other things too.
+        // k6 writes one line per metric.
         if self.has(Part::Kind) && text(Part::Kind) != "http_req_duration" {
             return Ok(None);
         }
-        let wrong = |part: Part| {
+        let invalid = |part: Part| {
             let name = self.fields[part as usize]
                 .as_ref()
                 .map_or("", |field| &field.name);
-            let what = match part {
-                Part::Status => "status",
-                Part::Prompt | Part::Output | Part::Key => "part of a prompt",
-                _ => "time",
+            let expected = match part {
+                Part::Status => ValueKind::Status,
+                Part::Prompt | Part::Output | Part::Key => ValueKind::Prompt,
+                _ => ValueKind::Time,
             };
-            format!("`{name}`: `{:.60}` is no {what}", text(part))
+            BadLine::InvalidValue {
+                field: name.to_owned(),
+                value: text(part).to_owned(),
+                expected,
+            }
         };
         let status = match text(Part::Status) {
             "" if !self.has(Part::Status) => 200,
-            // Services write of other things too.
+            // Services also log events other than requests.
             "" if self.syntax == Syntax::Json && text(Part::Took).is_empty() => return Ok(None),
             "" | "-1" => 0,
-            // JMeter
+            // JMeter's status for a connection error.
             text if text.starts_with("Non HTTP") => 0,
-            status => status.parse().map_err(|_| wrong(Part::Status))?,
+            status => status.parse().map_err(|_| invalid(Part::Status))?,
         };
         let (mut stamp_ns, _) = self
             .stamp(text(Part::Time))
-            .ok_or_else(|| wrong(Part::Time))?;
+            .ok_or_else(|| invalid(Part::Time))?;
         if self.resolution_ns == SECOND {
-            stamp_ns += within_second(stamp_ns, number);
+            stamp_ns += offset_within_second(stamp_ns, number);
         }
-        let length = |part| parse_length(text(part), self.unit_ns(part)).map_err(|()| wrong(part));
+        let duration =
+            |part| parse_log_duration(text(part), self.unit_ns(part)).map_err(|()| invalid(part));
         let took_ns = match parse_date_time(text(Part::Took)) {
             Some(start_ns) => u64::try_from(stamp_ns - start_ns)
                 .ok()
-                .filter(|ns| *ns < LENGTH_MAX),
-            None => length(Part::Took)?,
+                .filter(|ns| *ns < MAX_DURATION_NS),
+            None => duration(Part::Took)?,
         };
-        let waited_ns = length(Part::Waited)?.unwrap_or(0);
+        let waited_ns = duration(Part::Waited)?.unwrap_or(0);
         let after_wait_ns = took_ns.map(|ns| ns.saturating_sub(waited_ns));
-        let at_server_ns = length(Part::Service)?.or(after_wait_ns);
+        let at_server_ns = duration(Part::Service)?.or(after_wait_ns);
         let prompt = if self.has(Part::Prompt) {
-            let tokens = |part| text(part).parse::<u32>().map_err(|_| wrong(part));
+            let tokens = |part| text(part).parse::<u32>().map_err(|_| invalid(part));
             let tokens = [tokens(Part::Prompt)?, tokens(Part::Output)?];
             let mut blocks: Box<[u64]> = Box::default();
             if self.syntax == Syntax::Json {
-                blocks = serde_json::from_str(text(Part::Key)).map_err(|_| wrong(Part::Key))?;
+                blocks = serde_json::from_str(text(Part::Key)).map_err(|_| invalid(Part::Key))?;
                 if blocks.len() != tokens[0].div_ceil(BLOCK) as usize {
-                    return Err(wrong(Part::Key));
+                    return Err(invalid(Part::Key));
                 }
             }
             Some(RecordedPrompt { tokens, blocks })
         } else {
             None
         };
-        let is_own = (self.has(Part::Server) && text(Part::Server).is_empty())
+        let is_local_response = (self.has(Part::Server) && text(Part::Server).is_empty())
             || (self.has(Part::Took) && took_ns.is_none());
         let entry = Entry {
             log: self,
@@ -384,16 +423,16 @@ impl Log {
             prompt,
             texts,
         };
-        Ok(Some(entry).filter(|entry| !(is_own && entry.is_good())))
+        Ok(Some(entry).filter(|entry| !(is_local_response && entry.is_success())))
     }
 
-    /// The time of a line and its resolution [ns].
+    /// Returns the timestamp of a line and its resolution, both in nanoseconds.
     pub fn time(&self, line: &str) -> Option<(i64, Nanos)> {
         self.stamp(&self.texts(line).ok()?[Part::Time as usize])
     }
 
     fn stamp(&self, text: &str) -> Option<(i64, Nanos)> {
-        // Sums with it must not overflow.
+        // Leave room, so that adding a duration cannot overflow.
         parse_stamp(text, self.unit_ns(Part::Time)).filter(|(ns, _)| *ns < i64::MAX / 2)
     }
 
@@ -403,12 +442,13 @@ impl Log {
             .map_or(0, |field| field.unit_ns)
     }
 
-    /// The text of each part; empty where the line says nothing.
-    fn texts<'a>(&self, line: &'a str) -> Result<[Cow<'a, str>; PARTS], String> {
+    /// Returns the text of each part. It is empty if the line does not have the part.
+    fn texts<'a>(&self, line: &'a str) -> Result<[Cow<'a, str>; PARTS], BadLine> {
         let fields = match self.syntax {
             Syntax::Json => {
-                let object = serde_json::from_str(line).map_err(|_| "is no JSON object")?;
-                let text = |field: &Field| names::text(&object, &field.name).unwrap_or_default();
+                let object = serde_json::from_str(line).map_err(|_| BadLine::NotJson)?;
+                let text =
+                    |field: &Field| structured::text(&object, &field.name).unwrap_or_default();
                 let fields = self.fields.each_ref();
                 return Ok(fields.map(|field| field.as_ref().map_or_else(String::new, text).into()));
             }
@@ -417,7 +457,7 @@ impl Log {
         };
         let is_text = self.syntax == Syntax::Text;
         let from = if is_text {
-            known::start(&fields).ok_or("has no time")?
+            builtin_formats::start(&fields).ok_or(BadLine::NoTimestamp)?
         } else {
             0
         };
@@ -429,11 +469,10 @@ impl Log {
             .max()
             .unwrap_or(0);
         if fields.len() <= from + last {
-            return Err(format!(
-                "has {} of {} fields",
-                fields.len(),
-                from + last + 1
-            ));
+            return Err(BadLine::TooFewFields {
+                actual: fields.len(),
+                expected: from + last + 1,
+            });
         }
         let mut parts = self.fields.each_ref().map(|field| {
             let Some(Field { number, inner, .. }) = field else {
@@ -456,31 +495,33 @@ impl Log {
     }
 }
 
-/// Whether a text has a line of a web server or a load balancer.
-pub fn is_plain(text: &str) -> bool {
-    !known::requests(&text.lines().take(SAMPLE).collect::<Vec<_>>()).is_empty()
+/// Returns whether `text` contains a line in the text format of a web server or load balancer.
+pub fn is_text_log(text: &str) -> bool {
+    !builtin_formats::request_fields(&text.lines().take(SAMPLE_LINES).collect::<Vec<_>>())
+        .is_empty()
 }
 
-/// Whether this holds for most values that say something.
-fn are_most(values: &[String], is: impl Fn(&str) -> bool) -> bool {
-    let values = || values.iter().filter(|value| !is_nothing(value));
+/// Returns whether `is` holds for more than half of the values, ignoring placeholders.
+fn holds_for_most(values: &[String], is: impl Fn(&str) -> bool) -> bool {
+    let values = || values.iter().filter(|value| !is_placeholder(value));
     values().filter(|value| is(value)).count() * 2 > values().count()
 }
 
-/// What logs write for nothing.
-fn is_nothing(text: &str) -> bool {
+/// Returns whether `text` is what logs write for a missing value.
+fn is_placeholder(text: &str) -> bool {
     matches!(text, "" | "-" | "null") || text.ends_with("<NOSRV>")
 }
 
-/// Where lines know only the second, requests come at any moment within it [ns], always at the same one.
-fn within_second(stamp_ns: i64, line: u64) -> i64 {
+/// Returns a pseudorandom offset in nanoseconds that spreads requests with whole-second timestamps
+/// over their second. It depends only on the arguments.
+fn offset_within_second(stamp_ns: i64, line: u64) -> i64 {
     let bits = rng::mix(rng::mix(stamp_ns.cast_unsigned()) ^ line);
     ((u128::from(bits) * u128::from(SECOND)) >> 64) as i64
 }
 
-/// A length of time [ns], in this unit or with its own: `0.031`, `27ms`, `1m2.5s`; of a list `0.001, 0.034` the sum. `None`:
-/// there was none (`-`, or below 0).
-fn parse_length(text: &str, unit_ns: Nanos) -> Result<Option<Nanos>, ()> {
+/// Parses a duration such as `0.031`, `27ms` or `1m2.5s`. A bare number is in `unit_ns`, and a list
+/// such as `0.001, 0.034` is summed. Returns `Ok(None)` for `-` or a negative number.
+fn parse_log_duration(text: &str, unit_ns: Nanos) -> Result<Option<Nanos>, ()> {
     let parts = text.split([',', ' ', ':', '/']);
     let mut parts = parts.filter(|part| !part.is_empty() && !part.starts_with('-'));
     let sum_ns = parts.try_fold(None, |sum_ns: Option<Nanos>, part| {
@@ -489,12 +530,12 @@ fn parse_length(text: &str, unit_ns: Nanos) -> Result<Option<Nanos>, ()> {
             part => parse_nanos(part, unit_ns.max(1)),
         };
         let sum_ns = sum_ns.unwrap_or(0).checked_add(ns?);
-        sum_ns.filter(|ns| *ns < LENGTH_MAX).map(Some)
+        sum_ns.filter(|ns| *ns < MAX_DURATION_NS).map(Some)
     });
     sum_ns.ok_or(())
 }
 
-/// The length of a unit [ns].
+/// Returns the length of the time unit `name` in nanoseconds.
 pub fn unit(name: &str) -> Option<Nanos> {
     match name.to_ascii_lowercase().as_str() {
         "ns" | "nanos" | "nanoseconds" => Some(1),

@@ -1,9 +1,9 @@
-//! The fields of a line.
+//! Splits log lines into fields.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Fields between blanks. Quotes, brackets and braces hold theirs together; so do the commas and colons of lists, such as
-/// `0.1, 0.2 : 0.3`.
+/// Splits a text line at spaces and tabs. Quotes, brackets and braces group a field, and so do the
+/// commas and colons of a list such as `0.1, 0.2 : 0.3`.
 pub fn text(line: &str) -> Vec<&str> {
     let bytes = line.as_bytes();
     let mut fields: Vec<&str> = Vec::with_capacity(32);
@@ -27,7 +27,7 @@ pub fn text(line: &str) -> Vec<&str> {
     fields
 }
 
-/// Where the field ends that starts at `at`.
+/// Returns the end offset of the field that starts at `at`.
 fn end(bytes: &[u8], mut at: usize) -> usize {
     let closing = match bytes.get(at) {
         Some(b'[') => b']',
@@ -48,7 +48,7 @@ fn end(bytes: &[u8], mut at: usize) -> usize {
     at.min(bytes.len())
 }
 
-/// A field without its quotes or brackets, and without its name: `rt="0.1"`.
+/// Returns a field without its name, quotes or brackets: `0.1` for `rt="0.1"`.
 pub fn value(field: &str) -> &str {
     let value = name(field).map_or(field, |name| &field[name.len() + 1..]);
     let inside = |open, close| value.strip_prefix(open)?.strip_suffix(close);
@@ -57,16 +57,17 @@ pub fn value(field: &str) -> &str {
         .unwrap_or(value)
 }
 
-/// The name in `rt="0.1"`.
+/// Returns the name of a field: `rt` for `rt="0.1"`.
 pub fn name(field: &str) -> Option<&str> {
     let (name, _) = field.split_once('=')?;
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     (!name.is_empty() && name.chars().all(is_name)).then_some(name)
 }
 
-/// The columns of a table, without the quotes around them. A date and the time behind it are one.
+/// Splits a table row into unquoted columns. A date and the time that follows it stay in one
+/// column.
 pub fn table<'l>(line: &'l str, separator: u8) -> Vec<&'l str> {
-    // Most tables are plain, and long.
+    // Fast path for the common case of CSV without quotes.
     if separator == b',' && !line.contains('"') {
         return line.split(',').map(str::trim).collect();
     }
@@ -74,7 +75,7 @@ pub fn table<'l>(line: &'l str, separator: u8) -> Vec<&'l str> {
     let (mut columns, mut start, mut is_quoted) = (Vec::new(), 0, false);
     for (at, byte) in line.bytes().enumerate() {
         match byte {
-            // Others stand in the text.
+            // A quote is special only in a column that starts with one.
             b'"' if line[start..].trim_start().starts_with('"') => is_quoted = !is_quoted,
             _ if byte == separator && !is_quoted && !is_date(&line[start..at], &line[at..]) => {
                 columns.push(plain(&line[start..at]));
@@ -87,12 +88,13 @@ pub fn table<'l>(line: &'l str, separator: u8) -> Vec<&'l str> {
     columns
 }
 
-/// Whether a column is `2026-11-24`, and the next one begins like `10:00`.
+/// Returns whether `column` looks like `2026-11-24` and `rest` like a separator followed by
+/// `10:00`.
 fn is_date(column: &str, rest: &str) -> bool {
     column.len() == 10 && column.as_bytes()[4] == b'-' && rest.as_bytes().get(3) == Some(&b':')
 }
 
-/// Some numbers of `0/0/0/27/27`.
+/// Returns the items `first..end` of a slash-separated field such as HAProxy's `0/0/0/27/27`.
 pub fn timers(field: &str, first: usize, end: usize) -> &str {
     let length = |count: usize| {
         field
@@ -105,7 +107,8 @@ pub fn timers(field: &str, first: usize, end: usize) -> &str {
     field.get(start..end.saturating_sub(1)).unwrap_or("")
 }
 
-/// The address of the client, which stands before the time, behind what syslog writes.
+/// Returns the client among the fields before the timestamp: the first IP address, which skips a
+/// syslog prefix, or else the first field.
 pub fn client<'a>(before: &[&'a str]) -> &'a str {
     let is_address =
         |field: &&str| field.parse::<IpAddr>().is_ok() || field.parse::<SocketAddr>().is_ok();

@@ -1,16 +1,18 @@
-//! The same five requests in each format, and lines that are easily misread.
+//! Tests that every format yields the same five requests, and that ambiguous lines are parsed
+//! correctly.
 
 use super::*;
 use crate::tests::{Sample, samples};
 
-fn parse<'a>(log: &'a Log, line: &'a str) -> Entry<'a> {
-    let found = log
+fn parse<'a>(log: &'a LogFormat, line: &'a str) -> Entry<'a> {
+    let entry = log
         .parse(line, 1)
         .unwrap_or_else(|error| panic!("{error}: {line}"));
-    found.expect("a request")
+    entry.expect("a request")
 }
 
-/// Start [ms after 10:00], response time [ms], whether it was answered, and the end of the server's name.
+/// For each request: its start in milliseconds after 10:00, its response time in milliseconds,
+/// whether it succeeded, and the end of its server's name.
 const REQUESTS: [(i64, u64, bool, &str); 5] = [
     (256, 137, true, "1"),
     (235, 217, true, "3"),
@@ -18,11 +20,11 @@ const REQUESTS: [(i64, u64, bool, &str); 5] = [
     (1_087, 1_076, false, "3"),
     (2_267, 2, false, "1"),
 ];
-/// 2026-11-24 10:00 [ms since 1970].
+/// 2026-11-24 10:00 UTC, in milliseconds since the Unix epoch.
 const TEN_MS: i64 = 1_795_514_400_000;
 
 #[test]
-fn every_format_shows_the_same_requests() {
+fn every_format_yields_the_same_requests() {
     let formats = [
         ("HAProxy", MILLISECOND, true),
         ("Envoy", MILLISECOND, true),
@@ -37,14 +39,15 @@ fn every_format_shows_the_same_requests() {
     for (Sample { title, lines }, (name, resolution_ns, has_server)) in
         samples().iter().zip(formats)
     {
-        let log = Log::recognise(lines, &[]).unwrap_or_else(|error| panic!("{title}: {error}"));
+        let log =
+            LogFormat::recognize(lines, &[]).unwrap_or_else(|error| panic!("{title}: {error}"));
         assert_eq!(
             (log.name, log.resolution_ns),
             (name, resolution_ns),
             "{title}"
         );
         assert_eq!(lines.lines().count(), REQUESTS.len());
-        for (line, (start_ms, took_ms, is_good, server)) in lines.lines().zip(REQUESTS) {
+        for (line, (start_ms, took_ms, is_success, server)) in lines.lines().zip(REQUESTS) {
             let entry = parse(&log, line);
             let took_ns = entry.took_ns.expect("it has one");
             // Some formats have more digits.
@@ -61,13 +64,16 @@ fn every_format_shows_the_same_requests() {
             let off_ns = entry.stamp_ns - before_ns - (TEN_MS + start_ms) * 1_000_000;
             let slack_ns = (resolution_ns + 2 * MILLISECOND).cast_signed();
             assert!(off_ns.abs() <= slack_ns, "{title}: {off_ns} ns, {entry:?}");
-            assert_eq!(entry.is_good(), is_good, "{title}: {entry:?}");
+            assert_eq!(entry.is_success(), is_success, "{title}: {entry:?}");
             let is_server = entry
                 .text(Part::Server)
                 .trim_end_matches(":8080")
                 .ends_with(server);
-            // A failed request may have been tried elsewhere.
-            assert!(!has_server || !is_good || is_server, "{title}: {entry:?}");
+            // A failed request may have been retried on another server.
+            assert!(
+                !has_server || !is_success || is_server,
+                "{title}: {entry:?}"
+            );
             assert!(
                 entry.text(Part::Key).starts_with(['/', 'h']),
                 "{title}: {entry:?}"
@@ -76,8 +82,8 @@ fn every_format_shows_the_same_requests() {
     }
 }
 
-/// What a line says, in the words of `tests.toml`.
-fn said(log: &Log, line: &str) -> String {
+/// Describes a parsed line in the notation of `tests.toml`.
+fn describe(log: &LogFormat, line: &str) -> String {
     let us = |ns: Option<Nanos>| ns.map_or("none".to_owned(), |ns| (ns / 1_000).to_string());
     match log.parse(line, 1) {
         Err(error) => format!("error: {error}"),
@@ -93,7 +99,7 @@ fn said(log: &Log, line: &str) -> String {
                 - TEN_MS,
             log.resolution_ns,
             us(entry.took_ns),
-            us(entry.at_server_ns.filter(|_| entry.is_good())),
+            us(entry.at_server_ns.filter(|_| entry.is_success())),
             entry.status,
             entry.text(Part::Backend),
             entry.text(Part::Server),
@@ -103,7 +109,7 @@ fn said(log: &Log, line: &str) -> String {
 }
 
 #[test]
-fn lines_say_what_is_stated() {
+fn lines_are_parsed_as_in_the_table() {
     let cases: toml::Table = include_str!("tests.toml").parse().expect("TOML");
     for case in cases["log"].as_array().expect("a list") {
         let text = case["text"].as_str().expect("a text");
@@ -112,17 +118,17 @@ fn lines_say_what_is_stated() {
             .and_then(toml::Value::as_str)
             .unwrap_or_default();
         let fields: Result<Vec<_>, _> = fields.split_whitespace().map(str::parse).collect();
-        let log = Log::recognise(text, &fields.expect("fields"));
-        let says = case["says"].as_array().expect("a list").iter().rev();
-        // Of a text that is no log one thing is said.
-        for (says, line) in says.zip(text.lines().rev().chain([""])) {
-            let said = log
+        let log = LogFormat::recognize(text, &fields.expect("fields"));
+        let expectations = case["says"].as_array().expect("a list").iter().rev();
+        // The extra empty line lets a case with an empty text check its error.
+        for (expected, line) in expectations.zip(text.lines().rev().chain([""])) {
+            let actual = log
                 .as_ref()
-                .map_or_else(|e| format!("error: {e}"), |log| said(log, line));
-            let mut words = says.as_str().expect("a text").split(' ');
+                .map_or_else(|e| format!("error: {e}"), |log| describe(log, line));
+            let mut words = expected.as_str().expect("a text").split(' ');
             assert!(
-                words.all(|word| said.split(' ').any(|of| of == word)),
-                "{line}: {said}, not {says}"
+                words.all(|word| actual.split(' ').any(|other| other == word)),
+                "{line}: {actual}, not {expected}"
             );
         }
     }

@@ -1,4 +1,5 @@
-//! Programs that are known by their lines, and logs of web servers whose format is the user's own.
+//! Recognizes the log formats in `formats.toml`, and infers the fields of custom web server formats
+//! from their values.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,15 +11,17 @@ use sim_core::base::time::{MICROSECOND, Nanos, SECOND};
 use sim_core::document::tables::built_in;
 use sim_core::model::trace::Stamp;
 
-use super::{Column, Field, Fields, Part, are_most, names, parse_length, split, unit};
+use super::{
+    Column, Field, Fields, Part, holds_for_most, parse_log_duration, split, structured, unit,
+};
 
-static FORMATS: LazyLock<Vec<LogFormat>> =
+static FORMATS: LazyLock<Vec<BuiltinFormat>> =
     LazyLock::new(|| built_in(include_str!("formats.toml"), "format"));
 
 /// An entry of `formats.toml`, which describes the fields.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct LogFormat {
+struct BuiltinFormat {
     name: String,
     system: String,
     stamp: String,
@@ -30,6 +33,7 @@ struct LogFormat {
 /// The program that wrote a log.
 #[derive(Default)]
 pub struct Program {
+    /// The name of the program, for messages.
     pub name: &'static str,
     /// The system's name in scenarios. Empty if the program is not a load balancer.
     pub system: &'static str,
@@ -39,9 +43,10 @@ pub struct Program {
     pub parts: &'static [String],
 }
 
-/// Whether a line of HAProxy is of no request: `Server shop/web1 is DOWN`, or `[time] www/1: SSL handshake failure`.
-pub fn is_news(line: &str) -> bool {
-    // Behind what syslog writes.
+/// Returns whether an HAProxy line reports an event instead of a request, such as `Server shop/web1
+/// is DOWN` or `[time] www/1: SSL handshake failure`.
+pub fn is_haproxy_event(line: &str) -> bool {
+    // Skip the syslog prefix.
     let text = line.split_once("]: ").map_or(line, |(_, text)| text);
     let after_time = text
         .split_once("] ")
@@ -51,8 +56,9 @@ pub fn is_news(line: &str) -> bool {
     })
 }
 
-/// Whether a field begins like `9/9`, in which a 9 stands for any number, and `$` for the end.
-fn is_like(field: &str, start: &str) -> bool {
+/// Returns whether `field` starts with a shape such as `9/9`, in which 9 stands for any number and
+/// `$` for the end.
+fn has_shape_prefix(field: &str, start: &str) -> bool {
     let unsigned = field.chars().filter(|c| !matches!(c, '-' | '+'));
     let mut shape: Vec<char> = unsigned
         .map(|c| if c.is_ascii_digit() { '9' } else { c })
@@ -61,21 +67,23 @@ fn is_like(field: &str, start: &str) -> bool {
     (String::from_iter(shape) + "$").starts_with(start)
 }
 
-/// Number of the field from which the others are counted: the time in brackets, or the first one.
+/// Returns the index from which fields are counted: that of the timestamp in brackets, or 0 for an
+/// AWS ALB line.
 pub fn start(fields: &[&str]) -> Option<usize> {
-    let is_time = |field: &&str| field.len() > 20 && field.contains(':') && is_like(field, "[9");
+    let is_time =
+        |field: &&str| field.len() > 20 && field.contains(':') && has_shape_prefix(field, "[9");
     match fields.first()? {
         &("http" | "https" | "h2" | "grpcs" | "ws" | "wss") => Some(0),
         _ => fields.iter().position(is_time),
     }
 }
 
-/// The fields of lines that seem to be of requests, from their time on.
-pub fn requests<'a>(lines: &[&'a str]) -> Vec<Vec<&'a str>> {
+/// Splits the lines that look like requests into fields, starting at the timestamp.
+pub fn request_fields<'a>(lines: &[&'a str]) -> Vec<Vec<&'a str>> {
     let split = lines.iter().filter_map(|line| {
         let fields = split::text(line);
         let from = start(&fields)?;
-        let is_part = |field: &&str| field.starts_with('"') || is_like(field, "9/9/9");
+        let is_part = |field: &&str| field.starts_with('"') || has_shape_prefix(field, "9/9/9");
         fields[from + 1..]
             .iter()
             .any(is_part)
@@ -84,42 +92,42 @@ pub fn requests<'a>(lines: &[&'a str]) -> Vec<Vec<&'a str>> {
     split.collect()
 }
 
-/// The fields of [`requests`], of which there is one at least, with their names or numbers.
+/// Transposes the result of [`request_fields`], which must not be empty, into columns.
 pub fn columns(mut lines: Vec<Vec<&str>>) -> Vec<Column> {
-    // Some lines may be cut off, or of another program.
+    // Drop lines that are truncated or come from another program.
     let mut widths: Vec<usize> = lines.iter().map(Vec::len).collect();
     widths.sort_unstable();
-    let usual = widths[widths.len() / 2];
-    lines.retain(|fields| fields.len() == usual);
+    let median_width = widths[widths.len() / 2];
+    lines.retain(|fields| fields.len() == median_width);
     let column = |number: usize| {
         let name = split::name(lines[0][number]).map_or_else(|| number.to_string(), str::to_owned);
-        (
-            name,
-            lines
-                .iter()
-                .map(|fields| split::value(fields[number]).to_owned())
-                .collect(),
-        )
+        let values = lines
+            .iter()
+            .map(|fields| split::value(fields[number]).to_owned())
+            .collect();
+        Column { name, values }
     };
-    (0..usual).map(column).collect()
+    (0..median_width).map(column).collect()
 }
 
 impl Program {
-    /// The program that wrote these columns.
-    pub fn of(columns: &[Column]) -> Option<Self> {
+    /// Returns the program of the first format in `formats.toml` that matches `columns`.
+    pub fn detect(columns: &[Column]) -> Option<Self> {
         let has_name = |name: &String| {
             columns
                 .iter()
-                .any(|column| names::plain(&column.0).0.ends_with(name))
+                .any(|column| structured::normalize_name(&column.name).0.ends_with(name))
         };
         let has_shape = |(number, shape): (&String, &String)| {
-            let column = columns.iter().find(|column| column.0 == *number);
-            column.is_some_and(|column| are_most(&column.1, |value| is_like(value, shape)))
+            let column = columns.iter().find(|column| column.name == *number);
+            column.is_some_and(|column| {
+                holds_for_most(&column.values, |value| has_shape_prefix(value, shape))
+            })
         };
-        let matches = |format: &&LogFormat| {
+        let matches = |format: &&BuiltinFormat| {
             format.columns.iter().all(has_name) && format.shapes.iter().all(has_shape)
         };
-        let LogFormat {
+        let BuiltinFormat {
             name,
             system,
             stamp,
@@ -135,55 +143,56 @@ impl Program {
     }
 }
 
-/// Finds out by their values what the fields of a web server's log are, in the common or the combined format, or in one of the
-/// user's own.
-pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
-    let known: Vec<usize> = fields.iter().flatten().map(|field| field.number).collect();
-    // Whether the part is that field.
-    let mut put = |part: Part, number: usize, unit_ns: Nanos| {
+/// Fills the unassigned `fields` of a web server log by examining the values, and returns the
+/// likely program. This covers the common, the combined and custom formats.
+pub fn infer_fields_from_values(columns: &[Column], fields: &mut Fields) -> Program {
+    let assigned: Vec<usize> = fields.iter().flatten().map(|field| field.number).collect();
+    // Assigns a field to a part that has none yet. Returns whether the part now has that field.
+    let mut assign = |part: Part, number: usize, unit_ns: Nanos| {
         let new = || Field::new(columns, number, unit_ns);
         fields[part as usize].get_or_insert_with(new).number == number
     };
-    // Sums of the times in seconds, by field.
+    // The total and the index of each column that holds durations in seconds.
     let mut times: Vec<(Reverse<Nanos>, usize)> = Vec::new();
-    let is_free = |(number, _): &(usize, &Column)| !known.contains(number);
-    for (number, (_, values)) in columns.iter().enumerate().skip(2).filter(is_free) {
+    let is_free = |(number, _): &(usize, &Column)| !assigned.contains(number);
+    for (number, Column { values, .. }) in columns.iter().enumerate().skip(2).filter(is_free) {
         // `0.031`, or a list of such times.
         let seconds = |value: &str| {
-            let length = parse_length(value, SECOND).ok().flatten();
+            let length = parse_log_duration(value, SECOND).ok().flatten();
             length.filter(|_| value.contains('.'))
         };
-        if names::says(Part::Status, values) {
-            put(Part::Status, number, 0);
-        } else if are_most(values, |value| {
-            value.find('.') == Some(10) && is_like(value, "9.9")
+        if structured::values_fit(Part::Status, values) {
+            assign(Part::Status, number, 0);
+        } else if holds_for_most(values, |value| {
+            value.find('.') == Some(10) && has_shape_prefix(value, "9.9")
         }) {
-            // NGINX's `$msec`, `1795514400.123`, is more exact than the time in brackets.
-            put(Part::Time, number, SECOND);
-        } else if are_most(values, |value| seconds(value).is_some()) {
+            // NGINX's `$msec`, such as `1795514400.123`, is more precise than the time in brackets.
+            assign(Part::Time, number, SECOND);
+        } else if holds_for_most(values, |value| seconds(value).is_some()) {
             let sum = values.iter().filter_map(|value| seconds(value)).sum();
             times.push((Reverse(sum), number));
         } else if are_servers(values) {
-            put(Part::Server, number, 0);
+            assign(Part::Server, number, 0);
         }
     }
-    put(Part::Time, 0, 0);
-    // The whole time is at least that of the server.
+    assign(Part::Time, 0, 0);
+    // The column with the largest total is the response time, which includes the server's time.
     times.sort_unstable();
     let is_apache = times.is_empty()
-        && microseconds(columns).is_some_and(|number| put(Part::Took, number, MICROSECOND));
+        && find_apache_duration(columns)
+            .is_some_and(|number| assign(Part::Took, number, MICROSECOND));
     let mut parts = [Part::Took, Part::Service].into_iter();
     for (_, number) in times {
-        // `31.205 ms`
+        // The unit may be the next field, as in `31.205 ms`.
         let unit_ns = columns
             .get(number + 1)
-            .and_then(|(_, next)| unit(next.first()?));
+            .and_then(|next| unit(next.values.first()?));
         parts
             .by_ref()
-            .any(|part| put(part, number, unit_ns.unwrap_or(SECOND)));
+            .any(|part| assign(part, number, unit_ns.unwrap_or(SECOND)));
     }
     let (name, system, stamp) = match fields[Part::Took as usize] {
-        // It has the time of the start, %t, with %D.
+        // Apache's `%t` is the start of the request.
         Some(_) if is_apache => ("Apache", "", Stamp::Start),
         Some(_) => ("NGINX", "nginx", Stamp::End),
         None => ("web server", "", Stamp::End),
@@ -196,7 +205,8 @@ pub fn by_values(columns: &[Column], fields: &mut Fields) -> Program {
     }
 }
 
-/// `192.0.2.1:8080`, lists of such addresses, or URLs. Names of hosts are what clients ask for, and clients have many ports.
+/// Returns whether the values are server addresses: `192.0.2.1:8080`, lists of those, or URLs. A
+/// host name is probably the `Host` header, and addresses with many different ports are clients.
 fn are_servers(values: &[String]) -> bool {
     let port = |value: &str| {
         value
@@ -210,18 +220,19 @@ fn are_servers(values: &[String]) -> bool {
         is_url || value.starts_with("unix:") || last.parse::<SocketAddr>().is_ok()
     };
     let ports: BTreeSet<u16> = values.iter().filter_map(|value| port(value)).collect();
-    are_most(values, is_address) && ports.len() * 4 <= values.len().max(40)
+    holds_for_most(values, is_address) && ports.len() * 4 <= values.len().max(40)
 }
 
-/// The field of Apache's `%D`: a number after the size of the response that is not itself a size, as those of `%I %O` are.
-fn microseconds(columns: &[Column]) -> Option<usize> {
-    /// Longer than the headers of most responses [bytes].
-    const HEADERS: u64 = 2_000;
-    /// Half of all requests take longer than this, or the numbers are whole seconds, `%T`.
-    const LEAST_US: u64 = 100;
+/// Returns the index of Apache's `%D`: a number after the response size that is not itself a size,
+/// as `%I` and `%O` are.
+fn find_apache_duration(columns: &[Column]) -> Option<usize> {
+    /// More than the headers of most responses.
+    const MAX_HEADER_BYTES: u64 = 2_000;
+    /// With a lower median, the numbers are whole seconds (`%T`).
+    const MIN_MEDIAN_US: u64 = 100;
     let numbers = |column: usize| {
         columns[column]
-            .1
+            .values
             .iter()
             .map(|value| value.parse::<u64>().ok())
     };
@@ -230,8 +241,8 @@ fn microseconds(columns: &[Column]) -> Option<usize> {
             return false;
         };
         let mut sizes = numbers(3).map(Option::unwrap_or_default).zip(&values);
-        let is_size = sizes.all(|(size, value)| (size..size + HEADERS).contains(value));
+        let is_size = sizes.all(|(size, value)| (size..size + MAX_HEADER_BYTES).contains(value));
         values.sort_unstable();
-        !is_size && values[values.len() / 2] >= LEAST_US
+        !is_size && values[values.len() / 2] >= MIN_MEDIAN_US
     })
 }

@@ -1,4 +1,4 @@
-//! Copies of configurations, and what a real load balancer does with them.
+//! Tests the rewritten configurations, by snapshot and on real proxies.
 
 use std::sync::atomic::AtomicBool;
 use std::thread;
@@ -9,7 +9,8 @@ use sim_core::config::Scenario;
 use super::*;
 use crate::{Program, Proof, Trial, run};
 
-/// A file, a line that repeats what has failed, and its place.
+/// For each proxy: its name, a configuration, and the section and the directives that enable
+/// retries.
 const SAMPLES: [(&str, &str, &str, &str); 5] = [
     (
         "haproxy",
@@ -43,7 +44,7 @@ const SAMPLES: [(&str, &str, &str, &str); 5] = [
     ),
 ];
 
-/// The fleet of a sample, and the lines.
+/// Returns the upstream of a sample and the directives to add.
 fn sample((text, place, lines): (&str, &str, &str)) -> (Fleet, Vec<Line>) {
     let fleets = read(text).expect("a proxy").expect("no error");
     let line = |text: &str| Line {
@@ -57,7 +58,7 @@ fn sample((text, place, lines): (&str, &str, &str)) -> (Fleet, Vec<Line>) {
 }
 
 #[test]
-fn copies_have_one_fleet() {
+fn rewritten_configurations_match_their_snapshots() {
     for (name, text, place, line) in SAMPLES {
         let (fleet, lines) = sample((text, place, line));
         let places = Places {
@@ -84,10 +85,10 @@ fn copies_have_one_fleet() {
     }
 }
 
-/// One of ten servers answers errors: its share of the requests fails, and none if they are repeated. `cargo xtask proxies`
-/// installs the programs and asks for it.
+/// One of ten servers returns errors. Its share of the requests fails, and almost none with
+/// retries. This runs only in `cargo xtask proxies`, which installs the proxies.
 #[test]
-fn proxies_do_as_simulated() {
+fn proxies_behave_as_simulated() {
     if std::env::var_os("LBSIM_PROXIES").is_none() {
         return;
     }
@@ -117,9 +118,12 @@ fn proxies_do_as_simulated() {
             told: &|_| {},
         };
         let proved = run(&proof).expect(name);
-        let [today, with] = [0, 1].map(|run: usize| proved.runs[run].failed());
-        let is_right = (0.03..0.3).contains(&today) && with < 0.01;
-        assert!(is_right, "{name}: {today} fail, and {with} with `{line}`");
+        let [current, with_retries] = [0, 1].map(|run: usize| proved.runs[run].failed());
+        let is_right = (0.03..0.3).contains(&current) && with_retries < 0.01;
+        assert!(
+            is_right,
+            "{name}: {current} fail, and {with_retries} with `{line}`"
+        );
     };
     let prove = &prove;
     thread::scope(|scope| {

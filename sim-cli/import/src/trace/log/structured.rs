@@ -1,4 +1,4 @@
-//! Lines with named fields: JSON objects, and tables with a header.
+//! Assigns meanings to the named fields of structured logs: JSON objects, and tables with a header.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,10 +9,10 @@ use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 use sim_core::document::tables::built_in;
 use sim_core::model::trace::Stamp;
 
-use super::known::{Program, by_values};
+use super::builtin_formats::{Program, infer_fields_from_values};
 use super::{
-    Column, Field, LENGTHS, Log, NamedField, PARTS, Part, Syntax, are_most, parse_length, split,
-    unit,
+    Column, DURATIONS, Field, LogFormat, NamedField, PARTS, Part, Syntax, holds_for_most,
+    parse_log_duration, split, unit,
 };
 use crate::trace::times::parse_stamp;
 
@@ -20,13 +20,15 @@ fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Null | Value::Object(_) => None,
-        // Only the blocks of a prompt are a list. Headers are lists of texts.
+        // The only list that is used holds the block hashes of a prompt. Lists of strings are
+        // headers.
         Value::Array(items) if !items.iter().all(Value::is_number) => None,
         _ => Some(value.to_string()),
     }
 }
 
-/// The text of a field that may be within others: `req.latency`. Names may have points themselves.
+/// Returns the text of the field at a dotted path such as `req.latency`. Keys may themselves
+/// contain dots.
 pub fn text(object: &Value, name: &str) -> Option<String> {
     let inner = |(point, _)| text(object.get(&name[..point])?, &name[point + 1..]);
     object
@@ -35,8 +37,9 @@ pub fn text(object: &Value, name: &str) -> Option<String> {
         .or_else(|| name.match_indices('.').find_map(inner))
 }
 
-/// A name without signs and in small letters, and its unit: `responseTime_ms` is `responsetime` in ms.
-pub fn plain(name: &str) -> (String, Option<Nanos>) {
+/// Returns a field name in lowercase without punctuation, and the unit in its suffix.
+/// `responseTime_ms` becomes `responsetime` in milliseconds.
+pub fn normalize_name(name: &str) -> (String, Option<Nanos>) {
     let mut words = String::new();
     for c in name.chars() {
         if !c.is_alphanumeric() || (c.is_uppercase() && words.ends_with(char::is_lowercase)) {
@@ -56,8 +59,18 @@ pub fn plain(name: &str) -> (String, Option<Nanos>) {
     (words.concat(), unit_ns)
 }
 
-/// A part, how sure its name is (0 is best), the unit that goes with the name [ns], and which time it is.
-type Meaning = (Part, usize, Option<Nanos>, Option<Stamp>);
+/// What the name of a field implies.
+#[derive(Clone, Copy)]
+pub struct Meaning {
+    /// What the field holds.
+    pub part: Part,
+    /// How reliable the name is among those of its part. 0 is the best.
+    rank: usize,
+    /// The time unit of the values.
+    unit_ns: Option<Nanos>,
+    /// For a timestamp, whether it marks the start or the end of the request.
+    stamp: Option<Stamp>,
+}
 
 /// The names of one part of a request: an entry of `names.toml`, which describes the fields.
 #[derive(Deserialize)]
@@ -85,25 +98,34 @@ static MEANINGS: LazyLock<BTreeMap<String, Meaning>> = LazyLock::new(|| {
         for (rank, name) in names.into_iter().enumerate() {
             let unit_ns = units.get(&name).and_then(|name| unit(name));
             let stamp = stamps.get(&name).and_then(|name| Stamp::named(name));
-            meanings.entry(name).or_insert((part, rank, unit_ns, stamp));
+            meanings.entry(name).or_insert(Meaning {
+                part,
+                rank,
+                unit_ns,
+                stamp,
+            });
         }
     }
     meanings
 });
 
-/// What a field is by its name. Whole names come before last words: `url.path` before `path` in another object.
+/// Looks up the meaning of a field name. The full dotted name is tried first, then its last
+/// segment.
 pub fn meaning(name: &str) -> Option<Meaning> {
     [name, name.rsplit('.').next()?]
         .into_iter()
         .find_map(|name| {
-            let (name, unit_ns) = plain(name);
-            let (part, rank, fixed_ns, stamp) = *MEANINGS.get(&*name)?;
-            Some((part, rank, unit_ns.or(fixed_ns), stamp))
+            let (name, unit_ns) = normalize_name(name);
+            let meaning = *MEANINGS.get(&*name)?;
+            Some(Meaning {
+                unit_ns: unit_ns.or(meaning.unit_ns),
+                ..meaning
+            })
         })
 }
 
-/// The fields of JSON objects.
-pub fn of_objects(lines: &[&str]) -> Vec<Column> {
+/// Returns the columns of JSON lines. Nested fields get dotted names.
+pub fn json_columns(lines: &[&str]) -> Vec<Column> {
     let mut columns = BTreeMap::new();
     for object in lines
         .iter()
@@ -111,39 +133,44 @@ pub fn of_objects(lines: &[&str]) -> Vec<Column> {
     {
         flatten(&object, "", &mut columns);
     }
-    columns.into_iter().collect()
+    columns
+        .into_iter()
+        .map(|(name, values)| Column { name, values })
+        .collect()
 }
 
-fn flatten(object: &Value, around: &str, found: &mut BTreeMap<String, Vec<String>>) {
+fn flatten(object: &Value, prefix: &str, columns: &mut BTreeMap<String, Vec<String>>) {
     for (key, value) in object.as_object().into_iter().flatten() {
-        let name = format!("{around}{key}");
+        let name = format!("{prefix}{key}");
         match scalar(value) {
-            Some(text) => found.entry(name).or_default().push(text),
-            None => flatten(value, &(name + "."), found),
+            Some(text) => columns.entry(name).or_default().push(text),
+            None => flatten(value, &(name + "."), columns),
         }
     }
 }
 
-/// The names of columns where they are no first line: W3C logs, such as those of IIS and CloudFront, have them in a comment.
-pub fn hidden_header(lines: &[&str]) -> Option<String> {
+/// Returns a header for a table that has no header line. W3C logs, such as those of IIS and
+/// `CloudFront`, name their columns in a comment.
+pub fn implicit_header(lines: &[&str]) -> Option<String> {
     let row = lines.iter().find(|line| !line.starts_with('#'))?;
     if let Some(names) = lines.iter().find_map(|line| line.strip_prefix("#Fields:")) {
         let separator = if row.contains('\t') { "\t" } else { " " };
         let names = names.split_whitespace().collect::<Vec<_>>().join(separator);
         return Some(names.replacen(&format!("date{separator}time"), "datetime", 1));
     }
-    // `vegeta encode --to csv` writes none.
+    // `vegeta encode --to csv` writes no header.
     let names = "start_ns,code,latency_ns,out,in,error,body,attack,seq,method,url";
     let columns = split::table(row, b',');
     let is_vegeta = columns.len() > 10 && columns[0].len() == 19 && columns[1].len() < 4;
     is_vegeta.then(|| names.to_owned())
 }
 
-/// The separator of a table whose header has a name for the time. Blanks are one only where it is sure that there is a header.
+/// Returns the separator with which `header` has a timestamp column. A space qualifies only if
+/// `is_sure` says that the line is a header.
 pub fn separator(header: &str, named: &[NamedField], is_sure: bool) -> Option<u8> {
     let is_time = |column: &&str| {
         named.iter().any(|field| field.name == *column)
-            || meaning(column).is_some_and(|(part, ..)| part == Part::Time)
+            || meaning(column).is_some_and(|meaning| meaning.part == Part::Time)
     };
     [b',', b';', b'\t', b' '].into_iter().find(|separator| {
         let columns = split::table(header, *separator);
@@ -151,25 +178,24 @@ pub fn separator(header: &str, named: &[NamedField], is_sure: bool) -> Option<u8
     })
 }
 
-/// The columns of a table with a header.
-pub fn of_table(lines: &[&str], separator: u8) -> Vec<Column> {
+/// Returns the columns of a table whose first line is the header.
+pub fn table_columns(lines: &[&str], separator: u8) -> Vec<Column> {
     let rows: Vec<Vec<&str>> = lines
         .iter()
         .map(|line| split::table(line, separator))
         .collect();
     let values = |number: usize| rows[1..].iter().filter_map(move |row| row.get(number));
-    let column = |(number, name): (usize, &&str)| {
-        (
-            (*name).to_owned(),
-            values(number).map(|value| (*value).to_owned()).collect(),
-        )
+    let column = |(number, name): (usize, &&str)| Column {
+        name: (*name).to_owned(),
+        values: values(number).map(|value| (*value).to_owned()).collect(),
     };
     rows[0].iter().enumerate().map(column).collect()
 }
 
-/// The field with a name, or some numbers in it: `3/0-2`.
+/// Finds the field called `name`. A name such as `3/0-2` selects items 0 and 1 of the
+/// slash-separated field `3`.
 pub fn field(name: &str, columns: &[Column], unit_ns: Nanos) -> Result<Field, String> {
-    let number = |name: &str| columns.iter().position(|column| column.0 == name);
+    let number = |name: &str| columns.iter().position(|column| column.name == name);
     let whole = number(name).map(|number| (number, None));
     let inner = || {
         let (name, inner) = name.split_once('/')?;
@@ -180,7 +206,7 @@ pub fn field(name: &str, columns: &[Column], unit_ns: Nanos) -> Result<Field, St
         ))
     };
     let (number, inner) = whole.or_else(inner).ok_or_else(|| {
-        let names: Vec<&str> = columns.iter().map(|column| &*column.0).collect();
+        let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
         format!("no field `{name}`; there are `{:.500}`", names.join("`, `"))
     })?;
     Ok(Field {
@@ -189,47 +215,51 @@ pub fn field(name: &str, columns: &[Column], unit_ns: Nanos) -> Result<Field, St
     })
 }
 
-/// A format from its columns: what the user names counts first, then what the program writes, then names, then values.
+/// Builds a log format from its columns.
+///
+/// Each part gets its field from the first of these that has one: the user, the format of a known
+/// program, the field names, and the field values.
 pub fn log(
     columns: &[Column],
     syntax: Syntax,
     lines: &[&str],
-    by_user: &[NamedField],
-) -> Result<Log, String> {
-    let mut program = Program::of(columns).unwrap_or_default();
-    let places = program
+    user_fields: &[NamedField],
+) -> Result<LogFormat, String> {
+    let mut program = Program::detect(columns).unwrap_or_default();
+    let builtin_fields = program
         .parts
         .iter()
-        .map(|place| place.parse().expect("a field"));
-    let all: Vec<NamedField> = by_user.iter().cloned().chain(places).collect();
-    let meanings = columns.iter().filter_map(|(name, values)| {
-        let (part, rank, unit_ns, _) = meaning(name)?;
-        // Text has its time in brackets: `time=0.031` is a length.
-        let says = says(part, values) && (part != Part::Time || syntax != Syntax::Text);
-        says.then(|| (part, (rank, name.split('.').count()), name, unit_ns))
+        .map(|field| field.parse().expect("a field"));
+    let all: Vec<NamedField> = user_fields.iter().cloned().chain(builtin_fields).collect();
+    let meanings = columns.iter().filter_map(|Column { name, values }| {
+        let meaning = meaning(name)?;
+        // A text log has its timestamp in brackets, so `time=0.031` is a duration there.
+        let fits = values_fit(meaning.part, values)
+            && (meaning.part != Part::Time || syntax != Syntax::Text);
+        fits.then_some((name, meaning))
     });
     let meanings: Vec<_> = meanings.collect();
     let mut fields = [const { None }; PARTS];
     for part in Part::WORDS.iter().filter_map(|name| Part::named(name)) {
         let stated = || all.iter().filter(|field| field.part == part);
-        // Without a name only the unit is stated.
+        // An entry with an empty name only gives the unit.
         let name = stated()
             .map(|field| &field.name)
             .find(|name| !name.is_empty());
         let best = meanings
             .iter()
-            .filter(|found| found.0 == part)
-            .min_by_key(|found| found.1);
-        let best = best.map(|(.., name, unit_ns)| (*name, *unit_ns));
+            .filter(|(_, meaning)| meaning.part == part)
+            .min_by_key(|(name, meaning)| (meaning.rank, name.split('.').count()));
+        let best = best.map(|(name, meaning)| (*name, meaning.unit_ns));
         let Some((name, unit_ns)) = name.map(|name| (name, None)).or(best) else {
             continue;
         };
         let mut field = field(name, columns, 0)?;
         field.unit_ns = match stated().find_map(|field| field.unit_ns).or(unit_ns) {
             Some(unit_ns) => unit_ns,
-            None if !LENGTHS.contains(&part) => 0,
+            None if !DURATIONS.contains(&part) => 0,
             None if program.system == "envoy" => MILLISECOND,
-            None => likely_unit(&columns[field.number].1, syntax == Syntax::Text),
+            None => likely_unit(&columns[field.number].values, syntax),
         };
         fields[part as usize] = Some(field);
     }
@@ -239,9 +269,9 @@ pub fn log(
             .to_owned());
     }
     if syntax == Syntax::Text && program.parts.is_empty() {
-        program = by_values(columns, &mut fields);
-        // Who states only the unit of the response time has one, if only as the last field.
-        let took = by_user.iter().find(|field| field.part == Part::Took);
+        program = infer_fields_from_values(columns, &mut fields);
+        // A unit from the user implies that there is a response time. Default to the last field.
+        let took = user_fields.iter().find(|field| field.part == Part::Took);
         if let Some(unit_ns) = took.and_then(|field| field.unit_ns) {
             let last = || Field::new(columns, columns.len() - 1, 0);
             fields[Part::Took as usize].get_or_insert_with(last).unit_ns = unit_ns;
@@ -249,7 +279,7 @@ pub fn log(
     }
     let by_name = fields[Part::Time as usize]
         .as_ref()
-        .and_then(|time| meaning(&time.name)?.3);
+        .and_then(|time| meaning(&time.name)?.stamp);
     let Program {
         name,
         system,
@@ -257,7 +287,7 @@ pub fn log(
         ..
     } = program;
     let key = Some(Part::Key);
-    let mut log = Log {
+    let mut log = LogFormat {
         name,
         system,
         stamp: Stamp::End,
@@ -266,24 +296,26 @@ pub fn log(
         syntax,
         fields,
     };
-    log.stamp = stamp.or(by_name).unwrap_or_else(|| by_order(&log, lines));
+    log.stamp = stamp
+        .or(by_name)
+        .unwrap_or_else(|| infer_stamp(&log, lines));
     Ok(log)
 }
 
-/// Whether values are what a part needs.
-pub fn says(part: Part, values: &[String]) -> bool {
+/// Returns whether most `values` are valid for `part`.
+pub fn values_fit(part: Part, values: &[String]) -> bool {
     let is = |value: &str| match part {
         Part::Time => parse_stamp(value, 0).is_some(),
         Part::Status => matches!(value.parse(), Ok(100..600_u16)),
-        _ if LENGTHS.contains(&part) => matches!(parse_length(value, 1), Ok(Some(_))),
+        _ if DURATIONS.contains(&part) => matches!(parse_log_duration(value, 1), Ok(Some(_))),
         _ => true,
     };
-    are_most(values, is)
+    holds_for_most(values, is)
 }
 
-/// The unit [ns] in which half of the requests take longer than some milliseconds and less than some seconds; 0: the values
-/// have units. Web servers write decimals of seconds only.
-fn likely_unit(values: &[String], is_web: bool) -> Nanos {
+/// Infers the time unit of durations: the one that puts their median between 2 ms and 2 s. Returns
+/// 0 if the values carry their own units. In a text log, decimals are always seconds.
+fn likely_unit(values: &[String], syntax: Syntax) -> Nanos {
     let numbers = values
         .iter()
         .flat_map(|value| value.split([',', ' ']))
@@ -294,15 +326,20 @@ fn likely_unit(values: &[String], is_web: bool) -> Nanos {
         return 0;
     };
     match median {
-        _ if (is_web || median < 1.0) && values.iter().any(|value| value.contains('.')) => SECOND,
+        _ if (syntax == Syntax::Text || median < 1.0)
+            && values.iter().any(|value| value.contains('.')) =>
+        {
+            SECOND
+        }
         _ if median < 2e3 => MILLISECOND,
         _ if median < 2e6 => MICROSECOND,
         _ => 1,
     }
 }
 
-/// Lines are written at the end of requests: which time is in order?
-fn by_order(log: &Log, lines: &[&str]) -> Stamp {
+/// Infers whether timestamps mark the start or the end of a request. Lines are written when
+/// requests end, so the right reading puts the end times in order.
+fn infer_stamp(log: &LogFormat, lines: &[&str]) -> Stamp {
     let entries = lines
         .iter()
         .filter_map(|line| log.parse(line, 0).ok().flatten());

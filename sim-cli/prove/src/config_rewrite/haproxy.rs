@@ -1,40 +1,47 @@
-//! HAProxy: the lines that hold for a fleet, those of `defaults` too, in a section that listens itself.
+//! Rewrites an HAProxy configuration into one `listen` section with the settings of a backend,
+//! including those from `defaults`.
 
 use std::iter::repeat_n;
 
 use lbsim_import::proxy::Server;
 
-use super::{Copied, File, Places, has};
+use super::{Copied, File, Places, list_contains};
 
+/// The keywords that are copied.
 const KEPT: &str = "mode balance hash-type hash-balance-factor option retries retry-on timeout fullconn http-check http-reuse \
                     default-server maxconn";
-/// They write logs, or ask servers what emulated ones do not understand.
-const OPTIONS: &str = "httplog httpslog tcplog log-health-checks log-separate-errors logasap dontlog-normal dontlognull \
+/// Options that write logs, or that send health checks in protocols that emulated servers do not
+/// speak.
+const DROPPED_OPTIONS: &str = "httplog httpslog tcplog log-health-checks log-separate-errors logasap dontlog-normal dontlognull \
                        socket-stats external-check mysql-check pgsql-check redis-check smtpchk ldap-check tcp-check ssl-hello-chk";
-/// Of `balance`: emulated clients have what it hashes in their path.
+/// Algorithms that hash a part of the request. They become `uri`, because emulated clients put the
+/// key in the path.
 const HASHES: &str = "source hdr url_param rdp-cookie hash";
-/// Words of `server`, those with a value, and others with one: they are about networks, encryption and names.
-const FLAGS: &str = "check backup disabled enabled";
-const VALUES: &str = "weight maxconn minconn maxqueue inter fastinter downinter rise fall observe on-error error-limit \
+/// The server options without a value that are copied.
+const KEPT_SERVER_FLAGS: &str = "check backup disabled enabled";
+/// The server options with a value that are copied.
+const KEPT_SERVER_OPTIONS: &str = "weight maxconn minconn maxqueue inter fastinter downinter rise fall observe on-error error-limit \
                       on-marked-down on-marked-up slowstart pool-max-conn pool-purge-delay pool-low-conn max-reuse";
-const AWAY: &str = "verify verifyhost ca-file crl-file crt sni check-sni alpn check-alpn npn ciphers ciphersuites curves \
+/// Server options for networking, TLS and DNS. They are dropped together with their value.
+const DROPPED_SERVER_OPTIONS: &str = "verify verifyhost ca-file crl-file crt sni check-sni alpn check-alpn npn ciphers ciphersuites curves \
                     ssl-min-ver ssl-max-ver port addr resolvers resolve-prefer resolve-net resolve-opts init-addr source \
                     namespace agent-port agent-addr agent-inter agent-send proto check-proto ws cookie id track tcp-ut redir";
 
-pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+/// Returns an HAProxy configuration for the emulated servers.
+pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
     copied.add(0, &format!("listen fleet\n  bind {}", places.balancer));
     let raw: Vec<&str> = file.text.lines().collect();
-    // What is global counts for the whole process, which is another one here.
-    let own = file
+    // Global settings belong to the user's process, not to this one.
+    let directives = file
         .fleet
         .directives
         .iter()
-        .filter(|own| !own.text.starts_with("global "));
-    let mut lines: Vec<usize> = own.map(|own| own.line).collect();
+        .filter(|directive| !directive.text.starts_with("global "));
+    let mut lines: Vec<usize> = directives.map(|directive| directive.line).collect();
     lines.dedup();
     for line in lines {
-        // With its quotes.
+        // Copy the original line, because directives have lost their quotes.
         let text = raw[line - 1].trim();
         let words: Vec<&str> = text.split_whitespace().collect();
         let second = *words.get(1).unwrap_or(&"");
@@ -48,36 +55,42 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
                 let text = format!("  default-server {}", options(&words[1..], &mut copied));
                 copied.add(line, &text);
             }
-            "balance" if has(HASHES, second.split('(').next().unwrap_or_default()) => {
+            "balance" if list_contains(HASHES, second.split('(').next().unwrap_or_default()) => {
                 copied.add(line, "  balance uri");
             }
-            "option" if has(OPTIONS, second) => copied.leave_out(&format!("option {second}")),
+            "option" if list_contains(DROPPED_OPTIONS, second) => {
+                copied.leave_out(&format!("option {second}"))
+            }
             "http-check" if second == "connect" || text.contains("string") => {
                 copied.leave_out(&format!("http-check {second}"));
             }
-            first if has(KEPT, first) => copied.add(line, &format!("  {text}")),
+            first if list_contains(KEPT, first) => copied.add(line, &format!("  {text}")),
             first => copied.leave_out(first),
         }
     }
     let servers = file.fleet.servers.iter().flat_map(|server| {
-        let options = options(&own_words(server), &mut copied);
+        let options = options(&server_words(server), &mut copied);
         let is_off = server
             .directives
             .iter()
-            .any(|own| own.text.starts_with("server disabled"));
+            .any(|directive| directive.text.starts_with("server disabled"));
         let count = if is_off || options.contains("weight 0") {
             0
         } else {
             server.count
         };
-        let line = server.directives.last().map_or(0, |own| own.line);
+        let line = server
+            .directives
+            .last()
+            .map_or(0, |directive| directive.line);
         repeat_n((line, options), count as usize)
     });
     let servers: Vec<(usize, String)> = servers.collect();
     if servers.is_empty() {
         return Err("none of its servers is in use".to_owned());
     }
-    // In most lines the last one counts, and `default-server` holds for servers below it.
+    // Added lines come after the copied ones to override them, and before the servers so that
+    // `default-server` applies.
     for line in [places.added("backend"), places.added("servers")].concat() {
         copied.add(0, &format!("  {line}"));
     }
@@ -87,27 +100,30 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     Ok(copied)
 }
 
-/// The words behind its address, or else those of `default-server`. Each directive begins with the next one.
-fn own_words(server: &Server) -> Vec<&str> {
-    let line = server.directives.last().map(|own| own.line);
-    let own = server
+/// Returns the words after a server's address, or those of `default-server` if it has none. The
+/// parser made one directive per word, with that word in second place.
+fn server_words(server: &Server) -> Vec<&str> {
+    let line = server.directives.last().map(|directive| directive.line);
+    server
         .directives
         .iter()
-        .filter(|own| Some(own.line) == line);
-    own.filter_map(|own| own.text.split(' ').nth(1)).collect()
+        .filter(|directive| Some(directive.line) == line)
+        .filter_map(|directive| directive.text.split(' ').nth(1))
+        .collect()
 }
 
-/// What emulated servers can have of these words.
+/// Returns the server options in `words` that apply to emulated servers, and records the others as
+/// omitted.
 fn options(words: &[&str], copied: &mut Copied) -> String {
     let (mut kept, mut words) = (Vec::new(), words.iter().copied());
     while let Some(word) = words.next() {
-        if has(FLAGS, word) {
+        if list_contains(KEPT_SERVER_FLAGS, word) {
             kept.push(word);
-        } else if has(VALUES, word) {
+        } else if list_contains(KEPT_SERVER_OPTIONS, word) {
             kept.extend([word].into_iter().chain(words.next()));
         } else {
             copied.leave_out(word);
-            if has(AWAY, word) {
+            if list_contains(DROPPED_SERVER_OPTIONS, word) {
                 words.next();
             }
         }

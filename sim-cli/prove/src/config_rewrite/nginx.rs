@@ -1,35 +1,41 @@
-//! NGINX: an `upstream`, and the statements that hold where requests are passed to it.
+//! Rewrites an NGINX configuration, keeping one `upstream` and the settings of the location that
+//! passes requests to it.
 
 use lbsim_import::proxy::Directive;
 
-use super::{Copied, File, Places, first, has};
+use super::{Copied, File, Places, list_contains, name_of};
 
-/// Only one of them can be.
+/// The directives that select an algorithm. An `upstream` has at most one.
 const METHODS: &str = "least_conn random hash ip_hash least_time";
-const OF_UPSTREAM: &str = "keepalive keepalive_requests keepalive_time keepalive_timeout zone";
-const OF_LOCATION: &str = "proxy_next_upstream proxy_next_upstream_tries proxy_next_upstream_timeout proxy_connect_timeout \
+/// The directives of the `upstream` block that are copied.
+const UPSTREAM_DIRECTIVES: &str =
+    "keepalive keepalive_requests keepalive_time keepalive_timeout zone";
+/// The directives of the `location` block that are copied.
+const LOCATION_DIRECTIVES: &str = "proxy_next_upstream proxy_next_upstream_tries proxy_next_upstream_timeout proxy_connect_timeout \
                            proxy_read_timeout proxy_send_timeout proxy_http_version";
-const OF_SERVER: &str = "weight max_fails fail_timeout max_conns slow_start backup";
+/// The parameters of `server` that are copied.
+const SERVER_PARAMETERS: &str = "weight max_fails fail_timeout max_conns slow_start backup";
 
-pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+/// Returns an NGINX configuration for the emulated servers.
+pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let (mut method, mut upstream, mut location) = (Vec::new(), Vec::new(), Vec::new());
     let mut copied = Copied::default();
     for Directive { line, text } in &file.fleet.directives {
-        let own = (*line, format!("{text};"));
-        match first(text) {
+        let statement = (*line, format!("{text};"));
+        match name_of(text) {
             "hash" | "ip_hash" => method.push((*line, "hash $uri consistent;".to_owned())),
-            name if has(METHODS, name) => method.push(own),
-            name if has(OF_UPSTREAM, name) => upstream.push(own),
-            name if has(OF_LOCATION, name) => location.push(own),
+            name if list_contains(METHODS, name) => method.push(statement),
+            name if list_contains(UPSTREAM_DIRECTIVES, name) => upstream.push(statement),
+            name if list_contains(LOCATION_DIRECTIVES, name) => location.push(statement),
             "proxy_pass" => {}
             name => copied.leave_out(name),
         }
     }
-    // Only without this header are connections kept.
+    // NGINX reuses upstream connections only if the `Connection` header is cleared.
     let words: Vec<&str> = file.text.split_whitespace().collect();
     if words
         .windows(2)
-        .any(|two| two[0] == "proxy_set_header" && two[1].eq_ignore_ascii_case("connection"))
+        .any(|pair| pair[0] == "proxy_set_header" && pair[1].eq_ignore_ascii_case("connection"))
     {
         location.push((0, "proxy_set_header Connection '';".to_owned()));
     }
@@ -39,22 +45,22 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     }
     let options = places.added("server");
     let mut servers = Vec::new();
-    for own in file
+    for statement in file
         .fleet
         .servers
         .iter()
         .filter_map(|server| server.directives.first())
     {
-        let words: Vec<&str> = own.text.split(' ').skip(2).collect();
+        let words: Vec<&str> = statement.text.split(' ').skip(2).collect();
         if !words.contains(&"down") {
             let (mut kept, others): (Vec<&str>, Vec<&str>) = words
                 .into_iter()
-                .partition(|word| has(OF_SERVER, first(word)));
+                .partition(|word| list_contains(SERVER_PARAMETERS, name_of(word)));
             for word in others {
-                copied.leave_out(first(word));
+                copied.leave_out(name_of(word));
             }
-            kept.retain(|old| options.iter().all(|new| first(new) != first(old)));
-            servers.push((own.line, [kept, options.clone()].concat().join(" ")));
+            kept.retain(|old| options.iter().all(|new| name_of(new) != name_of(old)));
+            servers.push((statement.line, [kept, options.clone()].concat().join(" ")));
         }
     }
     if servers.is_empty() {
@@ -73,7 +79,7 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     Ok(copied)
 }
 
-/// One process; all that it writes is in its own folder.
+/// The start of the configuration. NGINX runs as one process and writes only to its own directory.
 const HEAD: &str = "daemon off;
 master_process off;
 pid nginx.pid;

@@ -1,21 +1,26 @@
-//! Traefik: a service, its transport, and the retries of its router.
+//! Rewrites a Traefik configuration, keeping one service, its transport and the retry middleware of
+//! its router.
 
 use lbsim_import::proxy::traefik::read;
 use lbsim_import::proxy::yaml::Node;
 
-use super::{Copied, File, Places, entries, said};
+use super::{Copied, File, Places, entries, server_setting};
 
-const OF_SERVICE: &str = "strategy healthCheck passiveHealthCheck";
-const OF_TRANSPORT: &str = "forwardingTimeouts maxIdleConnsPerHost disableHTTP2";
-/// Emulated servers have neither encryption nor other ports.
-const WITHOUT: [&str; 3] = ["port", "scheme", "hostname"];
+/// The service settings that are copied.
+const SERVICE_KEYS: &str = "strategy healthCheck passiveHealthCheck";
+/// The transport settings that are copied.
+const TRANSPORT_KEYS: &str = "forwardingTimeouts maxIdleConnsPerHost disableHTTP2";
+/// Nested keys that are dropped, because emulated servers have no TLS and no other ports.
+const DROPPED_KEYS: [&str; 3] = ["port", "scheme", "hostname"];
 
-/// Its static configuration is in the same file: it would prefer /etc/traefik/traefik.yml to any options.
+/// The static configuration. It is in the same file, because Traefik would prefer an installed
+/// `traefik.yml` to command-line options.
 const HEAD: &str = "global: {checkNewVersion: false, sendAnonymousUsage: false}
 log: {level: WARN, noColor: true}
 providers: {file: {filename: dynamic.yaml, watch: false}}";
 
-pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+/// Returns a Traefik configuration for the emulated servers.
+pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
     copied.add(
         0,
@@ -32,16 +37,17 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             .iter()
             .flat_map(|document| document.entries("http.routers"));
         let router =
-            routers.find(|(_, own)| own.text_of("service").split('@').next() == Some(name));
-        let around = router
+            routers.find(|(_, router)| router.text_of("service").split('@').next() == Some(name));
+        let middlewares = router
             .into_iter()
-            .flat_map(|(_, own)| own.items("middlewares"));
-        let around = around.filter_map(|own| get(format!("http.middlewares.{}", own.text())));
-        let around: Vec<Node<'_>> = around.collect();
-        let retry = around
+            .flat_map(|(_, router)| router.items("middlewares"));
+        let middlewares = middlewares
+            .filter_map(|middleware| get(format!("http.middlewares.{}", middleware.text())));
+        let middlewares: Vec<Node<'_>> = middlewares.collect();
+        let retry = middlewares
             .iter()
             .copied()
-            .find(|own| own.get("retry").is_some());
+            .find(|middleware| middleware.get("retry").is_some());
         let transport = service.map_or("", |service| service.text_of("serversTransport"));
         let transport = get(format!("http.serversTransports.{transport}"));
         copied.add(
@@ -58,7 +64,7 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             (
                 "transport",
                 transport,
-                OF_TRANSPORT,
+                TRANSPORT_KEYS,
                 "  serversTransports:\n    own:",
             ),
         ];
@@ -68,22 +74,22 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             if table.is_some() || !added.is_empty() {
                 has_transport = place == "transport";
                 copied.add(0, head);
-                let own = entries(&mut copied, table, kept, &WITHOUT);
-                copied.replace(own, &added, "      ");
+                let copied_entries = entries(&mut copied, table, kept, &DROPPED_KEYS);
+                copied.replace(copied_entries, &added, "      ");
             }
         }
         copied.add(0, "  services:\n    fleet:\n      loadBalancer:");
         if has_transport {
             copied.add(0, "        serversTransport: own");
         }
-        let own = entries(&mut copied, service, OF_SERVICE, &WITHOUT);
-        copied.replace(own, &places.added("service"), "        ");
+        let copied_entries = entries(&mut copied, service, SERVICE_KEYS, &DROPPED_KEYS);
+        copied.replace(copied_entries, &places.added("service"), "        ");
     })?;
     copied.left_out.retain(|name| name != "servers");
     copied.add(0, "        servers:");
     for (address, server) in places.emulated(&file.fleet.servers) {
-        let weight =
-            said(server, "weight").map_or_else(String::new, |own| format!(", weight: {own}"));
+        let weight = server_setting(server, "weight")
+            .map_or_else(String::new, |weight| format!(", weight: {weight}"));
         copied.add(0, &format!("        - {{url: 'http://{address}'{weight}}}"));
     }
     Ok(copied)

@@ -1,15 +1,22 @@
-//! The syntax of HAProxy and NGINX: words, with quotes and comments.
+//! Splits HAProxy, NGINX and Caddy configurations into statements, handling quotes, escapes and
+//! comments.
 
+use crate::Diagnostic;
+
+/// The words of one statement, without quotes.
 pub struct Statement {
+    /// The line of the first word, counted from 1.
     pub line: usize,
+    /// Empty only if `end` is `}`.
     pub words: Vec<String>,
-    /// The character that ended it.
+    /// The character that ended the statement.
     pub end: char,
 }
 
-/// The statements of a text, each ended by one of `ends`. Only `}` may end one without words. Where lines end them, as in HAProxy, a
-/// comment may begin within a word.
-pub fn statements(text: &str, ends: &[char]) -> Result<Vec<Statement>, String> {
+/// Splits `text` into statements, each ended by one of `ends`.
+///
+/// If statements end at newlines, as in HAProxy, `#` starts a comment even within a word.
+pub fn statements(text: &str, ends: &[char]) -> Result<Vec<Statement>, Diagnostic> {
     let (mut statements, mut words, mut word) = (Vec::new(), Vec::new(), None::<String>);
     let (mut line, mut first_line) = (1, 1);
     let (mut quote, mut is_escaped, mut in_comment) = (None, false, false);
@@ -52,13 +59,15 @@ pub fn statements(text: &str, ends: &[char]) -> Result<Vec<Statement>, String> {
         line += usize::from(c == '\n');
     }
     if let Some((mark, line)) = quote {
-        return Err(format!(
-            "line {line}: {mark} opens a text that never ends: close it"
+        return Err(Diagnostic::at_line(
+            line,
+            format!("{mark} opens a text that never ends: close it"),
         ));
     }
     if !words.is_empty() || word.is_some() {
-        return Err(format!(
-            "line {first_line}: the file ends within a statement: complete it"
+        return Err(Diagnostic::at_line(
+            first_line,
+            "the file ends within a statement: complete it",
         ));
     }
     Ok(statements)

@@ -1,15 +1,18 @@
-//! Caddy: what stands in the braces of `reverse_proxy`.
+//! Rewrites a Caddyfile, keeping the settings in the `reverse_proxy` block.
 
 use lbsim_import::proxy::Directive;
 
-use super::{Copied, File, Places, first, has};
+use super::{Copied, File, Places, list_contains, name_of};
 
+/// The directives that are copied.
 const KEPT: &str = "lb_policy lb_retries lb_try_duration lb_try_interval health_uri health_interval health_timeout health_status \
                     health_passes health_fails fail_duration max_fails unhealthy_status unhealthy_latency unhealthy_request_count";
-/// They hash something of a request; emulated clients have it in their path.
+/// Policies that hash a part of the request. They become `uri_hash`, because emulated clients put
+/// the key in the path.
 const HASHES: &str = "ip_hash client_ip_hash query header cookie";
 
-pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+/// Returns a Caddyfile for the emulated servers.
+pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
     let servers: Vec<String> = places.servers.iter().map(ToString::to_string).collect();
     let (host, port) = (places.balancer.ip(), places.balancer.port());
@@ -21,9 +24,9 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             servers.join(" ")
         ),
     );
-    let mut own = Vec::new();
+    let mut kept = Vec::new();
     for Directive { line, text } in &file.fleet.directives {
-        match first(text) {
+        match name_of(text) {
             "dynamic" => {
                 let help = "name the servers instead";
                 return Err(format!("line {line}: `dynamic` looks up servers: {help}"));
@@ -32,15 +35,15 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
                 if text
                     .split(' ')
                     .nth(1)
-                    .is_some_and(|policy| has(HASHES, policy)) =>
+                    .is_some_and(|policy| list_contains(HASHES, policy)) =>
             {
-                own.push((*line, "lb_policy uri_hash".to_owned()));
+                kept.push((*line, "lb_policy uri_hash".to_owned()));
             }
-            name if has(KEPT, name) => own.push((*line, text.clone())),
+            name if list_contains(KEPT, name) => kept.push((*line, text.clone())),
             name => copied.leave_out(name),
         }
     }
-    copied.replace(own, &places.added("reverse_proxy"), "");
+    copied.replace(kept, &places.added("reverse_proxy"), "");
     copied.add(0, "}\n}");
     Ok(copied)
 }

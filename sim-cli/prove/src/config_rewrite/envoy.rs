@@ -1,15 +1,18 @@
-//! Envoy: a cluster, and the route that leads to it.
+//! Rewrites an Envoy configuration, keeping the settings of one cluster and of the route to it.
 
 use lbsim_import::proxy::yaml::{Node, read};
 
-use super::{Copied, File, Places, entries, said};
+use super::{Copied, File, Places, entries, server_setting};
 
-const OF_CLUSTER: &str = "lb_policy load_balancing_policy round_robin_lb_config least_request_lb_config ring_hash_lb_config \
+/// The cluster settings that are copied.
+const CLUSTER_KEYS: &str = "lb_policy load_balancing_policy round_robin_lb_config least_request_lb_config ring_hash_lb_config \
                           maglev_lb_config common_lb_config outlier_detection health_checks circuit_breakers connect_timeout \
                           max_requests_per_connection preconnect_policy";
-const OF_ROUTE: &str = "retry_policy timeout idle_timeout hedge_policy";
-/// Emulated servers have neither encryption nor other ports, and a copy writes into no log.
-const WITHOUT: [&str; 6] = [
+/// The route settings that are copied.
+const ROUTE_KEYS: &str = "retry_policy timeout idle_timeout hedge_policy";
+/// Nested keys that are dropped. Emulated servers have no TLS and no other ports, and the proxy
+/// must not write to the user's logs.
+const DROPPED_KEYS: [&str; 6] = [
     "event_log_path",
     "event_logger",
     "tls_options",
@@ -39,7 +42,8 @@ const HEAD: &str = r#"static_resources:
                   cluster: fleet
                   hash_policy: [{header: {header_name: ":path"}}]"#;
 
-pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+/// Returns an Envoy bootstrap file for the emulated servers.
+pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let mut copied = Copied::default();
     let head = HEAD.replace("HOST", &places.balancer.ip().to_string());
     copied.add(
@@ -56,27 +60,27 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         let name = &file.fleet.name;
         let route = with("route.cluster")
             .into_iter()
-            .filter_map(|own| own.get("route"));
+            .filter_map(|node| node.get("route"));
         let route = { route }.find(|route| route.text_of("cluster") == name);
         let cluster = with("name")
             .into_iter()
-            .find(|own| own.line() == file.fleet.line);
-        let own = entries(&mut copied, route, OF_ROUTE, &WITHOUT);
-        copied.replace(own, &places.added("route"), "                  ");
+            .find(|node| node.line() == file.fleet.line);
+        let kept = entries(&mut copied, route, ROUTE_KEYS, &DROPPED_KEYS);
+        copied.replace(kept, &places.added("route"), "                  ");
         copied.add(0, "  clusters:\n  - name: fleet\n    type: STATIC");
-        let mut own = entries(&mut copied, cluster, OF_CLUSTER, &WITHOUT);
+        let mut kept = entries(&mut copied, cluster, CLUSTER_KEYS, &DROPPED_KEYS);
         let checks = cluster
             .into_iter()
-            .flat_map(|own| own.items("health_checks"))
-            .map(check);
+            .flat_map(|cluster| cluster.items("health_checks"))
+            .map(format_health_check);
         let checks = checks.collect::<Result<Vec<_>, _>>()?.join(", ");
-        for (_, text) in own
+        for (_, text) in kept
             .iter_mut()
             .filter(|(_, text)| text.starts_with("health"))
         {
             *text = format!("health_checks: [{checks}]");
         }
-        copied.replace(own, &places.added("cluster"), "    ");
+        copied.replace(kept, &places.added("cluster"), "    ");
         Ok::<_, String>(())
     })??;
     copied
@@ -86,18 +90,18 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         0,
         "    load_assignment:\n      cluster_name: fleet\n      endpoints:",
     );
-    let mut before = "";
-    for (own, server) in places.emulated(&file.fleet.servers) {
-        let priority = said(server, "priority").unwrap_or("0");
-        if std::mem::replace(&mut before, priority) != priority {
+    let mut previous_priority = "";
+    for (server_address, server) in places.emulated(&file.fleet.servers) {
+        let priority = server_setting(server, "priority").unwrap_or("0");
+        if std::mem::replace(&mut previous_priority, priority) != priority {
             copied.add(
                 0,
                 &format!("      - priority: {priority}\n        lb_endpoints:"),
             );
         }
-        let (host, port) = (own.ip(), own.port());
+        let (host, port) = (server_address.ip(), server_address.port());
         let address = format!("{{socket_address: {{address: {host}, port_value: {port}}}}}");
-        let weight = said(server, "load_balancing_weight").unwrap_or("1");
+        let weight = server_setting(server, "load_balancing_weight").unwrap_or("1");
         copied.add(
             0,
             &format!(
@@ -108,8 +112,9 @@ pub fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     Ok(copied)
 }
 
-/// A health check as in an Envoy that has had requests: before the first one, checks are a minute apart.
-fn check(check: Node<'_>) -> Result<String, String> {
+/// Formats a health check with `no_traffic_interval` set to its `interval`. Otherwise Envoy would
+/// check only once a minute until the first request.
+fn format_health_check(check: Node<'_>) -> Result<String, String> {
     let others = [
         "grpc_health_check",
         "custom_health_check",
@@ -124,7 +129,7 @@ fn check(check: Node<'_>) -> Result<String, String> {
     }
     let interval = check
         .get("interval")
-        .map_or_else(|| "1s".to_owned(), |own| own.flow(&[]));
-    let own = check.flow(&[&WITHOUT[..], &["no_traffic_interval"]].concat());
-    Ok(own.replacen('{', &format!("{{no_traffic_interval: {interval}, "), 1))
+        .map_or_else(|| "1s".to_owned(), |interval| interval.flow(&[]));
+    let text = check.flow(&[&DROPPED_KEYS[..], &["no_traffic_interval"]].concat());
+    Ok(text.replacen('{', &format!("{{no_traffic_interval: {interval}, "), 1))
 }

@@ -1,4 +1,4 @@
-//! Sockets that one thread looks at together, each with what it is for.
+//! A single-threaded event loop over nonblocking TCP sockets, based on epoll.
 
 use std::io;
 use std::net::SocketAddrV4;
@@ -17,38 +17,44 @@ use rustix::time::{
 };
 use sim_core::base::time::Nanos;
 
-/// Events that are taken at once.
-const EVENTS: usize = 128;
-/// Heads of requests and answers are shorter, in most cases [bytes].
-const CHUNK: usize = 4096;
-/// Connections that may wait until they are accepted.
+/// Maximum number of events that one wait returns.
+const MAX_EVENTS: usize = 128;
+/// The size of one read. Most request and response headers are shorter.
+const READ_BYTES: usize = 4096;
+/// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 4096;
 const FLAGS: SocketFlags = SocketFlags::NONBLOCK.union(SocketFlags::CLOEXEC);
-/// The timer is no socket.
+/// The epoll data of the timer, which no [`Token`] equals.
 const TIMER: u64 = u64::MAX;
 
-/// A socket; it never means a later one in the same place.
+/// Identifies a socket. It holds a slot index and a generation, so it never matches a later socket
+/// in the same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(u64);
 
-pub struct Sockets<R> {
+/// A set of sockets, each tagged with a role of type `R`.
+pub struct Poller<R> {
     epoll: OwnedFd,
-    /// Timeouts of epoll are whole milliseconds.
+    /// Provides precise timeouts. Those of epoll are whole milliseconds.
     timer: OwnedFd,
-    /// With the number of sockets that have been there before.
-    places: Vec<(u32, Option<Socket<R>>)>,
+    /// The generation and the socket of each slot.
+    slots: Vec<(u32, Option<Socket<R>>)>,
+    /// The indices of the empty slots.
     free: Vec<usize>,
 }
 
+/// A socket and its buffers.
 pub struct Socket<R> {
+    /// What the socket is used for.
     pub role: R,
     fd: OwnedFd,
     unread: Vec<u8>,
-    /// Until the connection stands.
+    /// Data that waits for the connection to be established.
     unsent: Vec<u8>,
 }
 
-impl<R: Copy> Sockets<R> {
+impl<R: Copy> Poller<R> {
+    /// Creates a poller without sockets.
     pub fn new() -> io::Result<Self> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
@@ -56,20 +62,21 @@ impl<R: Copy> Sockets<R> {
         Ok(Self {
             epoll,
             timer,
-            places: Vec::new(),
+            slots: Vec::new(),
             free: Vec::new(),
         })
     }
 
+    /// Registers a socket and returns its token.
     pub fn add(&mut self, fd: OwnedFd, role: R) -> io::Result<Token> {
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.places.push((0, None));
-            self.places.len() - 1
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.slots.push((0, None));
+            self.slots.len() - 1
         });
-        let token = token(place, self.places[place].0);
+        let token = token(index, self.slots[index].0);
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET;
         epoll::add(&self.epoll, &fd, EventData::new_u64(token.0), flags)?;
-        self.places[place].1 = Some(Socket {
+        self.slots[index].1 = Some(Socket {
             role,
             fd,
             unread: Vec::new(),
@@ -78,37 +85,39 @@ impl<R: Copy> Sockets<R> {
         Ok(token)
     }
 
+    /// Returns the socket, or `None` if it was removed.
     pub fn get(&mut self, token: Token) -> Option<&mut Socket<R>> {
-        let (number, socket) = &mut self.places[token.place()];
-        if *number == token.number() {
+        let (generation, socket) = &mut self.slots[token.index()];
+        if *generation == token.generation() {
             socket.as_mut()
         } else {
             None
         }
     }
 
-    /// Ends it, unless somebody keeps the result.
+    /// Unregisters a socket and returns it. Dropping the result closes the socket.
     pub fn remove(&mut self, token: Token) -> Option<OwnedFd> {
         self.get(token)?;
-        let (number, socket) = &mut self.places[token.place()];
-        *number += 1;
-        self.free.push(token.place());
+        let (generation, socket) = &mut self.slots[token.index()];
+        *generation += 1;
+        self.free.push(token.index());
         let fd = socket.take()?.fd;
         epoll::delete(&self.epoll, &fd).ok()?;
         Some(fd)
     }
 
-    /// Those with such a role.
-    pub fn all(&self, is_meant: impl Fn(R) -> bool) -> Vec<Token> {
-        let places = self.places.iter().enumerate();
-        let meant = places
-            .filter(|(_, (_, socket))| socket.as_ref().is_some_and(|socket| is_meant(socket.role)));
-        meant
-            .map(|(place, (number, _))| token(place, *number))
+    /// Returns the sockets whose role satisfies `predicate`.
+    pub fn all(&self, predicate: impl Fn(R) -> bool) -> Vec<Token> {
+        let slots = self.slots.iter().enumerate();
+        let matching = slots.filter(|(_, (_, socket))| {
+            socket.as_ref().is_some_and(|socket| predicate(socket.role))
+        });
+        matching
+            .map(|(index, (generation, _))| token(index, *generation))
             .collect()
     }
 
-    /// Accepts all connections that wait at a listener.
+    /// Accepts all pending connections of a listener and registers them with `role`.
     pub fn accept(&mut self, listener: Token, role: R) -> io::Result<()> {
         while let Some(socket) = self.get(listener) {
             match accept_with(&socket.fd, FLAGS) {
@@ -117,7 +126,7 @@ impl<R: Copy> Sockets<R> {
                     self.add(fd, role)?;
                 }
                 Err(Errno::AGAIN) => break,
-                // It has gone again.
+                // The peer closed the connection before it was accepted.
                 Err(Errno::CONNABORTED) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -125,7 +134,7 @@ impl<R: Copy> Sockets<R> {
         Ok(())
     }
 
-    /// Sends it, now or when the connection stands.
+    /// Sends `text` now, or as soon as the connection is established.
     pub fn write(&mut self, token: Token, text: &[u8]) {
         if let Some(socket) = self.get(token) {
             socket.unsent.extend_from_slice(text);
@@ -133,9 +142,10 @@ impl<R: Copy> Sockets<R> {
         }
     }
 
-    /// Those to which something has happened; waits for that, but no longer than this, which is below a second [ns].
+    /// Waits for events and returns the sockets that are ready. The timeout `longest_ns` must be
+    /// less than a second.
     pub fn wait(&mut self, longest_ns: Nanos) -> io::Result<Vec<Token>> {
-        // 0 would switch it off.
+        // A value of 0 would disarm the timer.
         let it_value = Timespec {
             tv_sec: 0,
             tv_nsec: longest_ns.max(1).cast_signed(),
@@ -149,7 +159,7 @@ impl<R: Copy> Sockets<R> {
             it_value,
         };
         timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
-        let mut events: Vec<Event> = Vec::with_capacity(EVENTS);
+        let mut events: Vec<Event> = Vec::with_capacity(MAX_EVENTS);
         match epoll::wait(&self.epoll, spare_capacity(&mut events), None) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
@@ -161,16 +171,17 @@ impl<R: Copy> Sockets<R> {
 
 impl<R> Socket<R> {
     fn send(&mut self) {
-        // What is short goes as a whole. Whether the other side is still there shows when it is read.
+        // Messages are short enough to be written whole. The next read detects a closed connection.
         if !self.unsent.is_empty() && rustix::io::write(&self.fd, &self.unsent).is_ok() {
             self.unsent.clear();
         }
     }
 
-    /// Sends what has waited, and reads what has come. False: the other side has ended the connection.
+    /// Sends pending data and reads all that has arrived. Returns false if the connection is
+    /// closed.
     pub fn exchange(&mut self) -> bool {
         self.send();
-        let mut chunk = [0; CHUNK];
+        let mut chunk = [0; READ_BYTES];
         loop {
             match rustix::io::read(&self.fd, &mut chunk) {
                 Ok(0) => return false,
@@ -180,7 +191,7 @@ impl<R> Socket<R> {
         }
     }
 
-    /// The next whole head that has come, of a request or of an answer.
+    /// Removes and returns the next complete HTTP request or response header, if one has arrived.
     pub fn head(&mut self) -> Option<String> {
         let end = self
             .unread
@@ -191,22 +202,22 @@ impl<R> Socket<R> {
     }
 }
 
-fn token(place: usize, number: u32) -> Token {
-    Token(u64::from(number) << 32 | place as u64)
+fn token(index: usize, generation: u32) -> Token {
+    Token(u64::from(generation) << 32 | index as u64)
 }
 
 impl Token {
-    const fn place(self) -> usize {
+    const fn index(self) -> usize {
         self.0 as u32 as usize
     }
 
-    const fn number(self) -> u32 {
+    const fn generation(self) -> u32 {
         (self.0 >> 32) as u32
     }
 }
 
-/// A connection that may not stand yet.
-pub fn connecting(to: SocketAddrV4) -> io::Result<OwnedFd> {
+/// Starts a nonblocking connection, which may not be established yet on return.
+pub fn connect_to(to: SocketAddrV4) -> io::Result<OwnedFd> {
     let fd = socket_with(AddressFamily::INET, SocketType::STREAM, FLAGS, None)?;
     set_tcp_nodelay(&fd, true)?;
     match connect(&fd, &to) {
@@ -215,7 +226,8 @@ pub fn connecting(to: SocketAddrV4) -> io::Result<OwnedFd> {
     }
 }
 
-pub fn listening(at: SocketAddrV4) -> io::Result<OwnedFd> {
+/// Returns a nonblocking socket that listens on `at`.
+pub fn listen_on(at: SocketAddrV4) -> io::Result<OwnedFd> {
     let fd = socket_with(AddressFamily::INET, SocketType::STREAM, FLAGS, None)?;
     set_socket_reuseaddr(&fd, true)?;
     bind(&fd, &at)?;
@@ -223,10 +235,11 @@ pub fn listening(at: SocketAddrV4) -> io::Result<OwnedFd> {
     Ok(fd)
 }
 
-/// From now on the kernel drops who wants to connect, as if the machine had gone. Holds as long as both live.
-pub fn deaf(listener: OwnedFd, at: SocketAddrV4) -> io::Result<Vec<OwnedFd>> {
-    // Its queue has room for one connection, and that is ours.
+/// Makes the kernel drop connection attempts to `listener`, as if the host were unreachable. The
+/// effect lasts as long as the returned sockets are open.
+pub fn black_hole(listener: OwnedFd, at: SocketAddrV4) -> io::Result<Vec<OwnedFd>> {
+    // Shrink the accept queue to one connection, and fill it.
     listen(&listener, 0)?;
-    let own: io::Result<Vec<OwnedFd>> = (0..3).map(|_| connecting(at)).collect();
-    Ok(std::iter::once(listener).chain(own?).collect())
+    let fillers: io::Result<Vec<OwnedFd>> = (0..3).map(|_| connect_to(at)).collect();
+    Ok(std::iter::once(listener).chain(fillers?).collect())
 }

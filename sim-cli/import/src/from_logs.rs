@@ -1,0 +1,409 @@
+//! Builds a scenario and a trace file from the requests in access logs.
+
+use std::io;
+
+use serde::{Deserialize, Serialize};
+use sim_core::base::latency_table::LatencyTable;
+use sim_core::base::rng::mix;
+use sim_core::base::text::{counted, rounded};
+use sim_core::base::time::{MICROSECOND, Nanos, SECOND, seconds};
+use sim_core::document::tables::set;
+use sim_core::document::units::format_duration;
+use toml::Table;
+
+use super::external_sort::ExternalSorter;
+use super::logs::{Logs, NETWORK_NS};
+use super::service_time::{ConcurrencyEstimate, ServiceTime, Span};
+use super::{
+    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, Imported, POLICY_HINT, UTILIZATION_HINT,
+    is_default_speed,
+};
+
+/// With fewer requests, the p99 rests on so few samples that the import warns about it.
+const MIN_REQUESTS: u64 = 1_000;
+/// Maximum number of control quanta in a run. The engine counts them in 32 bits, and the margin
+/// lets the user extend the duration.
+const MAX_QUANTA: u64 = 4_000_000_000;
+/// The duration of a scenario that does not replay its logs. An imported configuration has the
+/// same.
+const DURATION_WITHOUT_TRACE_NS: Nanos = 60 * SECOND;
+/// The header of the CSV files that [`Requests::write`] writes.
+pub const REQUESTS_HEADER: &str = "t_us,service_us,key";
+
+/// The result of analyzing the logs of one backend.
+pub struct LogSummary {
+    /// The logs that were analyzed.
+    pub logs: Logs,
+    /// The requests to the backend.
+    pub requests: Requests,
+    /// The number of servers.
+    pub servers: usize,
+    /// How the servers process requests.
+    pub estimate: ConcurrencyEstimate,
+    /// The speed of each server, which compensates for rounding the number of slots.
+    pub speed: f64,
+}
+
+/// The logged requests that the scenario replays.
+#[derive(Default)]
+pub struct Requests {
+    /// The base name of the first log.
+    name: String,
+    /// The first arrival, in nanoseconds since the Unix epoch.
+    first_ns: i64,
+    /// The last arrival, in nanoseconds since the Unix epoch.
+    last_ns: i64,
+    /// The number of requests, including failed ones.
+    pub count: u64,
+    longest_pause: Pause,
+    failed: u64,
+    /// The response times of successful requests.
+    response_times: LatencyTable,
+    service_times: LatencyTable,
+    rows: ExternalSorter<Row>,
+}
+
+/// A period without arrivals.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Pause {
+    duration_ns: i64,
+    /// In nanoseconds since the Unix epoch.
+    start_ns: i64,
+}
+
+/// One row of the trace file.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Row {
+    /// In nanoseconds since the Unix epoch.
+    arrived_ns: i64,
+    /// `None` if the request failed or its service time is unknown.
+    service_ns: Option<Nanos>,
+    key: i64,
+}
+
+/// Formats the mean, the median and the p99 of `times`.
+fn describe_times(times: &LatencyTable) -> String {
+    let [median, p99] = [0.5, 0.99].map(|q| times.quantile_ns(q).unwrap_or(0) as f64);
+    let [mean, median, p99] = [times.to_histogram().mean(), median, p99].map(rounded);
+    format!("mean {mean}, median {median}, p99 {p99}")
+}
+
+impl Requests {
+    pub(crate) fn new(name: String) -> Self {
+        Self {
+            name,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a request. Requests must be added in approximately their order of arrival.
+    pub(crate) fn add(&mut self, request: &ServiceTime) -> Result<(), String> {
+        let Span {
+            arrived_ns,
+            took_ns,
+            key,
+            is_success,
+            ..
+        } = request.span;
+        if self.count == 0 {
+            (self.first_ns, self.last_ns) = (arrived_ns, arrived_ns);
+        }
+        self.longest_pause = self.longest_pause.max(Pause {
+            duration_ns: arrived_ns.saturating_sub(self.last_ns),
+            start_ns: self.last_ns,
+        });
+        self.first_ns = self.first_ns.min(arrived_ns);
+        self.last_ns = self.last_ns.max(arrived_ns);
+        self.count += 1;
+        self.failed += u64::from(!is_success);
+        if let Some(ns) = took_ns.filter(|_| is_success) {
+            self.response_times.record(ns);
+        }
+        let service_ns = Some(request.service_ns).filter(|ns| is_success && *ns > 0);
+        if let Some(ns) = service_ns {
+            self.service_times.record(ns);
+        }
+        self.rows.push(Row {
+            arrived_ns,
+            service_ns,
+            key,
+        })
+    }
+
+    /// Returns the mean service time in nanoseconds and its coefficient of variation.
+    ///
+    /// Returns `None` if the logged times are missing, zero, or shorter than the network round
+    /// trip.
+    fn service_mean_and_cv(&self) -> Option<(f64, f64)> {
+        let histogram = self.service_times.to_histogram();
+        let mean_ns = histogram.mean();
+        (mean_ns >= MICROSECOND as f64).then(|| (mean_ns, histogram.stdev() / mean_ns))
+    }
+
+    /// Returns the mean number of requests in service on all servers together, by Little's law.
+    pub(crate) fn mean_in_service(&self) -> Option<f64> {
+        let arrivals = self.count as f64 / self.span_ns().max(1) as f64;
+        self.service_mean_and_cv()
+            .map(|(mean_ns, _)| arrivals * mean_ns)
+    }
+
+    fn span_ns(&self) -> Nanos {
+        self.last_ns.abs_diff(self.first_ns)
+    }
+
+    /// Returns a file name that includes a digest of the requests, such as
+    /// `access-1f8fc21a.requests.csv`.
+    pub fn file_name(&mut self) -> Result<String, String> {
+        let mut digest = 0;
+        self.rows.try_for_each(
+            |Row {
+                 arrived_ns,
+                 service_ns,
+                 key,
+             }| {
+                let parts = [
+                    arrived_ns.cast_unsigned(),
+                    service_ns.unwrap_or(0),
+                    key.cast_unsigned(),
+                ];
+                digest = parts
+                    .into_iter()
+                    .fold(digest, |digest, part| mix(digest ^ part));
+                Ok(())
+            },
+        )?;
+        Ok(format!("{}-{:08x}.requests.csv", self.name, digest >> 32))
+    }
+
+    /// Writes the requests as a trace, which `arrivals.trace` reads.
+    pub fn write(&mut self, file: &mut dyn io::Write) -> Result<(), String> {
+        let start_ns = self.first_ns;
+        let us = |ns: Nanos| format!("{}.{:03}", ns / 1_000, ns % 1_000);
+        let text = |error: io::Error| error.to_string();
+        writeln!(file, "{REQUESTS_HEADER}").map_err(text)?;
+        self.rows.try_for_each(
+            |Row {
+                 arrived_ns,
+                 service_ns,
+                 key,
+             }| {
+                let service = service_ns.map_or_else(String::new, us);
+                let at = us(arrived_ns.abs_diff(start_ns));
+                writeln!(file, "{at},{service},{key:016x}").map_err(text)
+            },
+        )
+    }
+}
+
+impl LogSummary {
+    fn settings(&self, trace: Option<&str>) -> Table {
+        let Self {
+            logs,
+            requests,
+            servers,
+            estimate: ConcurrencyEstimate { model, .. },
+            speed,
+        } = self;
+        let (mean_ns, cv) = requests.service_mean_and_cv().unwrap_or((10e6, 1.0));
+        let logged_ns = requests.span_ns().max(1);
+        let span_ns = if trace.is_some() {
+            logged_ns
+        } else {
+            DURATION_WITHOUT_TRACE_NS
+        };
+        let arrivals = if let Some(file) = trace {
+            let p99_ns = requests
+                .service_mean_and_cv()
+                .and(requests.response_times.quantile_ns(0.99));
+            let service = p99_ns.map_or_else(String::new, |p99_ns| {
+                let p99_us = (p99_ns as f64 / 1e3).round();
+                format!(", service = \"service_us\", measured_p99 = \"{p99_us}us\"")
+            });
+            format!(
+                "trace = {{ file = {}, key = \"key\"{service} }}",
+                toml::Value::from(file)
+            )
+        } else {
+            format!(
+                "poisson.rate = \"{:.4}/s\"",
+                requests.count as f64 / seconds(logged_ns)
+            )
+        };
+        let text = format!(
+            "name = \"{}\"\nduration = \"{}ms\"\nwarmup = \"0s\"\nreplications = 1\npolicy = \"{}\"\n\
+             nodes.count = {}\nnetwork.node_server.constant.mean = \"{}us\"\n\
+             workload.arrivals.{arrivals}\n\
+             [[servers]]\ncount = {servers}\ncapacity = {}\n{}backlog = \"unbounded\"\ndiscipline = \"{}\"\n\
+             service.lognormal = {{ mean = \"{:.0}us\", cv = {:.3} }}\n",
+            requests.name,
+            span_ns.div_ceil(1_000_000) + 1,
+            if logs.system.is_empty() {
+                "round_robin"
+            } else {
+                logs.system
+            },
+            logs.balancers(),
+            NETWORK_NS / 1_000,
+            model.slots,
+            if is_default_speed(*speed) {
+                String::new()
+            } else {
+                format!("speed = {speed:?}\n")
+            },
+            if model.is_shared {
+                "processor_sharing"
+            } else {
+                "fifo"
+            },
+            (mean_ns / 1e3).max(1.0),
+            cv.clamp(0.01, 100.0),
+        );
+        let mut settings: Table = text.parse().expect("the template is valid TOML");
+        // The default quantum is the network delay. A long log needs a longer one.
+        let mut quanta = (0..).map(|power| NETWORK_NS.cast_unsigned() * 10_u64.pow(power));
+        let quantum_ns = quanta
+            .find(|ns| span_ns / ns <= MAX_QUANTA)
+            .unwrap_or(span_ns);
+        if quantum_ns > NETWORK_NS.cast_unsigned() {
+            set(
+                &mut settings,
+                "engine.quantum",
+                &format!("\"{}\"", format_duration(quantum_ns)),
+            );
+        }
+        settings
+    }
+
+    /// Builds the scenario of the logs. It replays the requests in the file `trace` if there is
+    /// one, and otherwise has Poisson arrivals at their mean rate.
+    pub fn into_scenario(self, trace: Option<&str>) -> Imported {
+        let settings = self.settings(trace);
+        let Self {
+            logs,
+            requests,
+            servers,
+            estimate,
+            speed,
+        } = self;
+        let ConcurrencyEstimate {
+            model, is_known, ..
+        } = estimate;
+        let (mut notes, mut warnings, slots) = (logs.notes, logs.warnings, model.slots);
+        let mut assumptions = Vec::new();
+        let (span_ns, count) = (requests.span_ns().max(1), requests.count);
+        let percent = |share: f64| format!("{:.1} %", 100.0 * share);
+        notes.push(format!(
+            "{:.1} requests/s over {}, {} of them failed ({})",
+            count as f64 / seconds(span_ns),
+            rounded(span_ns as f64),
+            requests.failed,
+            percent(requests.failed as f64 / count as f64)
+        ));
+        if trace.is_none() {
+            let note = "requests arrive at random at the mean rate of the logs, without their \
+                        bursts. `lbsim import` replays the logged requests instead";
+            warnings.push(note.to_owned());
+        }
+        // For example, the night between two logs.
+        let Pause {
+            duration_ns: pause_ns,
+            start_ns: from_ns,
+        } = requests.longest_pause;
+        if pause_ns.cast_unsigned() > span_ns / 2 && count > 100 {
+            let [after, pause] =
+                [from_ns - requests.first_ns, pause_ns].map(|ns| rounded(ns as f64));
+            warnings.push(format!(
+                "duration: no request for {pause}, {after} after the first one; import one of the two parts alone"
+            ));
+        }
+        if !requests.response_times.is_empty() {
+            let times = describe_times(&requests.response_times);
+            notes.push(format!("response times of successful requests: {times}"));
+        }
+        if let Some(in_service) = requests.mean_in_service() {
+            let per_server = in_service / servers as f64;
+            let load = if is_known {
+                let shared = if model.is_shared {
+                    " that all requests share (processor sharing)"
+                } else {
+                    ""
+                };
+                let busy = percent(per_server / f64::from(slots) / speed);
+                format!(
+                    "with {}{shared}, busy {busy} of the time",
+                    counted(slots.into(), "slot")
+                )
+            } else {
+                format!("with {per_server:.2} requests inside on the mean and {slots} at most")
+            };
+            notes.push(format!(
+                "{} {load}; work on a request: {}",
+                counted(servers as u64, "server"),
+                describe_times(&requests.service_times)
+            ));
+        } else {
+            let help = if requests.response_times.is_empty() {
+                "The logs have no response times of successful requests; add them to the format of the log, such as $request_time"
+            } else {
+                "The response times are too coarse or too short to show it"
+            };
+            assumptions.push(Assumption::new(
+                "servers.N.service.lognormal.mean",
+                format!("How long does a server work on a request? {help}"),
+            ));
+            if !is_known {
+                assumptions.push(Assumption::new(CAPACITY_KEY, CONCURRENCY_HINT));
+            }
+        }
+        if requests.mean_in_service().is_some() && !is_known {
+            let help = "; or log exact times, such as $msec: they tell who waited";
+            let help = if logs.resolution_ns >= SECOND {
+                help
+            } else {
+                ""
+            };
+            assumptions.push(Assumption::new(
+                CAPACITY_KEY,
+                UTILIZATION_HINT.to_owned() + help,
+            ));
+        }
+        if let Some(ratio) = estimate.self_check {
+            let check = format!(
+                "requests that met all slots busy needed {ratio:.2} times the work of the others"
+            );
+            if estimate.fits() {
+                notes.push(format!("self-check: {check}"));
+            } else {
+                let help = estimate
+                    .likely_slots
+                    .map_or("is it right?".to_owned(), |slots| {
+                        format!("the logs look like {slots}: --slots {slots}")
+                    });
+                warnings.push(format!(
+                    "servers.0.capacity = {slots}: {check}, instead of 1; {help}"
+                ));
+            }
+        }
+        if !logs.has_servers {
+            let help =
+                "The logs name no server; add it to the format of the log, such as $upstream_addr";
+            assumptions.push(Assumption::new(
+                COUNT_KEY,
+                format!("How many servers are there? {help}"),
+            ));
+        }
+        assumptions.push(Assumption::new("policy", POLICY_HINT));
+        if count < MIN_REQUESTS {
+            warnings.push(format!(
+                "{count} requests are few: their p99 is that of the slowest ones"
+            ));
+        }
+        Imported {
+            settings,
+            found: notes.into_iter().map(Into::into).collect(),
+            open: warnings.into_iter().map(Into::into).collect(),
+            guessed: assumptions,
+            fitted: None,
+        }
+    }
+}

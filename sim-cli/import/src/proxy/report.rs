@@ -1,0 +1,114 @@
+//! Collects what the import reports about the directives of a file, so that no directive is dropped
+//! silently.
+
+use std::collections::BTreeMap;
+
+use sim_core::base::text::counted;
+
+use crate::{Diagnostic, Imported};
+
+/// Maximum number of directives that one warning lists.
+const MAX_NAMES: usize = 30;
+/// Maximum number of irrelevant directives that are shown as examples.
+const MAX_EXAMPLES: usize = 3;
+
+/// A set of texts about directives. A repeated text keeps the line with which it was first added.
+#[derive(Default)]
+pub struct Remarks(BTreeMap<String, Remark>);
+
+struct Remark {
+    line: usize,
+    /// The scenario keys that the text is about.
+    keys: Vec<&'static str>,
+}
+
+/// The report on all directives of one upstream.
+#[derive(Default)]
+pub struct DirectiveReport {
+    /// How directives were translated.
+    pub notes: Remarks,
+    /// Directives that are not modeled, or only approximately.
+    pub warnings: Remarks,
+    /// Names of directives that lbsim does not know, or does not read at their position.
+    pub unread: Remarks,
+    /// Directives that have no effect because a setting that they depend on is missing.
+    pub ineffective: Remarks,
+    /// Names of directives that are unrelated to load balancing.
+    pub ignored: Remarks,
+}
+
+impl Remarks {
+    /// Records `text` about the directive on `line`.
+    pub fn add(&mut self, line: usize, text: String) {
+        self.add_about(line, text, Vec::new());
+    }
+
+    /// Records `text` about the directive on `line`, which sets the scenario keys `keys`.
+    pub fn add_about(&mut self, line: usize, text: String, keys: Vec<&'static str>) {
+        self.0.entry(text).or_insert(Remark { line, keys });
+    }
+
+    /// Returns the entries ordered by line, then by text.
+    fn into_sorted(self) -> Vec<(String, Remark)> {
+        let mut entries = Vec::from_iter(self.0);
+        entries.sort_by_key(|(_, remark)| remark.line);
+        entries
+    }
+
+    /// Returns one diagnostic per entry.
+    fn into_diagnostics(self) -> Vec<Diagnostic> {
+        self.into_sorted()
+            .into_iter()
+            .map(|(text, Remark { line, keys })| Diagnostic::at_line(line, text).about(keys))
+            .collect()
+    }
+
+    /// Returns one diagnostic that lists the entries after `heading`, or `None` if there are none.
+    fn into_list(self, heading: &str) -> Option<Diagnostic> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let omitted = self.0.len().saturating_sub(MAX_NAMES);
+        let items = self
+            .into_sorted()
+            .into_iter()
+            .take(MAX_NAMES)
+            .map(|(name, remark)| Diagnostic::item(format!("`{name}`"), remark.line))
+            .chain((omitted > 0).then(|| format!("{omitted} more").into()));
+        Some(Diagnostic::from(heading).then(Diagnostic::list(items)))
+    }
+}
+
+impl From<DirectiveReport> for Imported {
+    fn from(report: DirectiveReport) -> Self {
+        let mut notes = report.notes.into_diagnostics();
+        let ignored = report.ignored.into_sorted();
+        if !ignored.is_empty() {
+            let count = counted(ignored.len() as u64, "other setting");
+            let examples: Vec<String> = ignored
+                .iter()
+                .take(MAX_EXAMPLES)
+                .map(|(name, _)| format!("`{name}`"))
+                .collect();
+            let examples = examples.join(", ");
+            let more = if ignored.len() > MAX_EXAMPLES {
+                ", ..."
+            } else {
+                ""
+            };
+            notes.push(format!("nothing to simulate in {count}: {examples}{more}").into());
+        }
+        let mut warnings = report.warnings.into_diagnostics();
+        warnings.extend(
+            report
+                .ineffective
+                .into_list("no effect with the other settings: "),
+        );
+        warnings.extend(report.unread.into_list("not read, and not simulated: "));
+        Self {
+            found: notes,
+            open: warnings,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,518 @@
+//! Translates an upstream into a scenario. The scenario lists only the settings that differ from
+//! the load balancer's defaults.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sim_core::base::text::{LISTED_MOST, counted};
+use sim_core::config::{FOR_ALL, KeptSetting, OF_BALANCERS, Preset, Setting, System, Variant};
+use sim_core::document::tables::{at, lay, set, take};
+use toml::{Table, Value};
+
+use super::directives::{DirectiveTable, Effect, Scope, apply};
+use super::keep::{Reliance, reliances};
+use super::report::DirectiveReport;
+use super::{Fleet, Server};
+use crate::{
+    Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, Imported, NODES_KEY, POLICY_HINT, RATE_KEY,
+    SERVICE_KEY, UTILIZATION_HINT, is_name_char, sanitize_name,
+};
+
+/// Keys that can differ between servers, or that are derived from such keys.
+const PER_SERVER_KEYS: [&str; 4] = ["servers", "priorities", "capacity_gate", "on_no_server"];
+/// Pairs of a key and its prerequisite. The key is removed if the prerequisite is missing or false,
+/// because it would have no effect.
+const PREREQUISITES: [(&str, &str); 6] = [
+    ("max_pending", "max_connections"),
+    ("sticky", "sticky.by"),
+    ("health_checks", "health_checks.new_servers"),
+    ("outlier_ejection", "outlier_ejection.max_ejected"),
+    ("on_no_server", "capacity_gate"),
+    (RETRIES, "workload.retries.max"),
+];
+const RETRIES: &str = "workload.retries";
+
+/// Values for the settings that no configuration provides.
+const ASSUMED_SETTINGS: &str = "duration = '60s'\nworkload.arrivals.poisson.rate = '60%'";
+const ASSUMED_SERVER_SETTINGS: &str =
+    "capacity = 16\nbacklog = 'unbounded'\nservice.exponential.mean = '50ms'";
+/// The keys that every import of a configuration assumes, each with its hint.
+const ASSUMPTIONS: [(&str, &str); 4] = [
+    (
+        RATE_KEY,
+        "How many requests come? Import a log too, or `--rate 1200/s`",
+    ),
+    (
+        SERVICE_KEY,
+        "How long does a server work on a request? Import a log too",
+    ),
+    (CAPACITY_KEY, UTILIZATION_HINT),
+    (
+        NODES_KEY,
+        "How many load balancers share the work (of sidecars: how many pods call)? Import the logs of all",
+    ),
+];
+
+/// Returns the scenario to start from if there is no configuration. All its values are assumed.
+pub fn default_scenario() -> Imported {
+    let text = format!(
+        "name = 'fleet'\npolicy = 'round_robin'\n{ASSUMED_SETTINGS}\n[[servers]]\ncount = 1\n{ASSUMED_SERVER_SETTINGS}"
+    );
+    let more = [
+        (
+            COUNT_KEY,
+            "How many servers are there? Import the configuration of their load balancer too",
+        ),
+        ("policy", POLICY_HINT),
+    ];
+    let hints = [&ASSUMPTIONS[..], &more].concat();
+    Imported {
+        settings: text.parse().expect("TOML"),
+        guessed: to_assumptions(&hints),
+        ..Imported::default()
+    }
+}
+
+fn to_assumptions(hints: &[(&'static str, &str)]) -> Vec<Assumption> {
+    hints
+        .iter()
+        .map(|(key, hint)| Assumption::new(key, *hint))
+        .collect()
+}
+
+/// Returns the upstream called `name` if it has servers, and otherwise the first of those with the
+/// most servers.
+pub fn chosen<'f>(upstreams: &'f [Fleet], name: Option<&str>) -> Option<&'f Fleet> {
+    let is_named = |upstream: &Fleet| upstream.size() > 0 && name == Some(&upstream.name);
+    upstreams
+        .iter()
+        .rev()
+        .max_by_key(|upstream| (is_named(upstream), upstream.size()))
+}
+
+/// Builds the scenario of the front tier of the selected upstream, if it has one.
+pub fn import_front_tier(
+    upstreams: &[Fleet],
+    name: Option<&str>,
+) -> Result<Option<Imported>, Diagnostic> {
+    chosen(upstreams, name).map_or(Ok(None), Fleet::import_front_tier)
+}
+
+/// Builds the scenario of the upstream that [`select_upstream`] returns, with a warning about the
+/// others.
+///
+/// # Errors
+///
+/// Fails if the upstream has no enabled servers.
+pub fn imported(upstreams: &[Fleet], name: Option<&str>) -> Result<Imported, Diagnostic> {
+    let upstream =
+        chosen(upstreams, name).ok_or("the file lists no servers: add the part that does")?;
+    let mut imported = upstream.to_scenario()?;
+    let others = upstreams
+        .iter()
+        .filter(|other| other.line != upstream.line && other.size() > 0);
+    let mut others: Vec<Diagnostic> = others
+        .map(|other| Diagnostic::item(&other.name, other.line))
+        .collect();
+    if let Some(name) = name.filter(|name| !name.is_empty() && *name != upstream.name) {
+        imported.open.push(
+            format!(
+                "none is called {name}, so this is the largest, {}",
+                upstream.name
+            )
+            .into(),
+        );
+    }
+    if !others.is_empty() {
+        let omitted = others.split_off(others.len().min(LISTED_MOST)).len();
+        let mut warning = Diagnostic::from("left out: ").then(Diagnostic::list(others));
+        if omitted > 0 {
+            warning = warning.then(format!(" and {omitted} more"));
+        }
+        imported
+            .open
+            .push(warning.then("; for another one: --backend NAME"));
+    }
+    Ok(imported)
+}
+
+impl Fleet {
+    fn size(&self) -> u64 {
+        self.servers
+            .iter()
+            .map(|server| u64::from(server.count))
+            .sum()
+    }
+
+    /// Returns whether `server`, as a log names it, belongs to this upstream. The configuration may
+    /// omit the port.
+    pub(crate) fn has_server(&self, server: &str) -> bool {
+        let is_port = |rest: &str| rest.is_empty() || rest.starts_with(':');
+        let names = self
+            .servers
+            .iter()
+            .map(|server| &*server.name)
+            .filter(|name| !name.is_empty());
+        names
+            .filter_map(|name| server.strip_prefix(name))
+            .any(is_port)
+    }
+
+    /// Builds the scenario of this upstream alone, without its front tier.
+    pub(super) fn to_scenario(&self) -> Result<Imported, Diagnostic> {
+        let Self {
+            system,
+            kind,
+            name,
+            line,
+            directives,
+            unapplied,
+            servers,
+            ..
+        } = self;
+        let system = System::of(system).expect("parsers name known systems");
+        let (mut report, mut warnings) = (DirectiveReport::default(), Vec::new());
+        let mut assumptions = to_assumptions(&ASSUMPTIONS);
+        let mut table =
+            DirectiveTable::new(system.name, defaults(system, Defaults::Standard, None));
+        if self.is_behind_ingress() {
+            let pods = System::of("kubernetes").expect("Kubernetes is a known system");
+            table.extend(DirectiveTable::new(
+                pods.name,
+                defaults(pods, Defaults::Standard, None),
+            ));
+        }
+        let shared_effects = table.effects(directives, &mut report);
+        table.explain(unapplied, Scope::Unapplied, &mut report);
+        let mut servers: Vec<(&Server, Vec<Effect>)> = servers
+            .iter()
+            .map(|server| (server, table.effects(&server.directives, &mut report)))
+            .collect();
+        let is_off = |effects: &[Effect]| effects.iter().any(|effect| effect.key == "off");
+        servers.retain(|(server, effects)| server.count > 0 && !is_off(effects));
+        if servers.is_empty() {
+            let help = match system.name {
+                "envoy" => "add its endpoints, which /config_dump?include_eds has",
+                _ => "add some, or enable those that are off",
+            };
+            return Err(Diagnostic::at_line(
+                *line,
+                format!("{kind} {name} has no servers: {help}"),
+            ));
+        }
+        warnings.extend(warn_about_differences(&servers).map(Diagnostic::from));
+        // HAProxy uses the first address of a host name. The other proxies use all of them.
+        if let [(server, _)] = &servers[..]
+            && server.is_host_name()
+            && system.name != "haproxy"
+        {
+            assumptions.push(Assumption::new(
+                COUNT_KEY,
+                format!("How many servers does `{}` stand for?", server.name),
+            ));
+        }
+
+        let mut settings: Table = ASSUMED_SETTINGS.parse().expect("TOML");
+        settings.insert("name".to_owned(), sanitize_name(name).into());
+        if let Some(reason) = self.not_http {
+            settings.insert("protocol".to_owned(), "other".into());
+            warnings.push(Diagnostic::at_line(*line, reason.warning()));
+        }
+        let mut keep = BTreeSet::new();
+        for Reliance {
+            line,
+            settings,
+            reason,
+        } in reliances(self)
+        {
+            keep.extend(
+                settings
+                    .iter()
+                    .map(|setting| KeptSetting::WORDS[*setting as usize]),
+            );
+            warnings.push(Diagnostic::at_line(line, reason));
+        }
+        if !keep.is_empty() {
+            settings.insert("keep".to_owned(), Vec::from_iter(keep).into());
+        }
+        let mut final_settings = server_settings(&servers, &shared_effects);
+        settings.insert(
+            "servers".to_owned(),
+            groups(&servers, &final_settings).into(),
+        );
+        // An autoscaler keeps the utilization at its target, so do not assume a higher one.
+        if let Some(target) = at(&settings, "servers.0.autoscale.target").map(Value::to_string)
+            && target
+                .trim_matches(['"', '%'])
+                .parse()
+                .is_ok_and(|percent: u32| percent < 60)
+        {
+            set(&mut settings, RATE_KEY, &target);
+        }
+        // Later effects override earlier ones, so reverse the servers to let the first one win.
+        let effects = servers
+            .iter()
+            .rev()
+            .flat_map(|(_, effects)| effects.iter().cloned());
+        let mut all: Vec<Effect> = effects.chain(shared_effects).collect();
+        let zones: BTreeMap<&str, u32> = servers
+            .iter()
+            .map(|(server, _)| (&*server.zone, 1))
+            .collect();
+        let is_zone_effect = |effect: &Effect| effect.key.starts_with("zones");
+        if !zones.contains_key("") {
+            settings.insert("nodes".to_owned(), Table::from_iter([count(&zones)]).into());
+        } else if all.iter().any(is_zone_effect) {
+            all.retain(|effect| !is_zone_effect(effect));
+            warnings.push(
+                "zones: the file does not say which server is in which zone; write servers.N.count and nodes.count by zone, \
+                 as in { a = 4, b = 4 }"
+                    .into(),
+            );
+        }
+        let mut balancer = defaults(system, Defaults::Plain, None);
+        apply(&mut balancer, all.clone());
+        balancer.remove("servers");
+        for (table, key) in PREREQUISITES {
+            if matches!(at(&balancer, key), None | Some(Value::Boolean(false))) {
+                take(&mut balancer, table);
+            }
+        }
+        for key in FOR_ALL.iter() {
+            if let Some(value) = take(&mut balancer, key) {
+                set(&mut settings, key, &value.to_string());
+            }
+        }
+        let policy = add_policy(system, &mut balancer, &mut settings);
+        final_settings.dedup();
+        final_settings.extend([balancer, settings.clone()]);
+        // In reverse, so that a directive that several servers repeat is reported with its first
+        // line.
+        all.iter()
+            .rev()
+            .for_each(|effect| effect.report_to(&final_settings, &mut report));
+        let servers = counted(crate::server_count(&settings) as u64, "server");
+        let summary = format!(
+            "{}: {kind} {name} has {servers} under {policy}",
+            system.title
+        );
+        let mut imported = Imported::from(report);
+        imported.found.insert(0, summary.into());
+        imported.open.append(&mut warnings);
+        Ok(Imported {
+            settings,
+            guessed: assumptions,
+            ..imported
+        })
+    }
+}
+
+/// Which default settings of a load balancer to start from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Defaults {
+    /// The typical configuration, as listed in `systems.toml`.
+    Standard,
+    /// No optional features, such as health checks. This is `plain = true` in a scenario.
+    Plain,
+}
+
+/// Returns the default settings of `system`, with the parameters of the preset `policy`.
+fn defaults(system: &System, kind: Defaults, policy: Option<&str>) -> Table {
+    let (_, settings) = system.settings(&Variant {
+        is_plain: kind == Defaults::Plain,
+        ..system.variant()
+    });
+    let parameters = policy
+        .and_then(Preset::named)
+        .into_iter()
+        .flat_map(|preset| preset.settings.iter().copied());
+    let settings = settings
+        .into_iter()
+        .chain(parameters.filter(|setting| setting.since.is_empty()));
+    let lines = settings.map(|Setting { key, value, .. }| format!("{key} = {value}\n"));
+    lines
+        .collect::<String>()
+        .parse()
+        .expect("defaults are TOML")
+}
+
+/// Adds a policy with the load balancer settings `balancer` to the scenario `settings`, and returns
+/// its name. Removes the keys that the policy does not use from `balancer`.
+fn add_policy(system: &System, balancer: &mut Table, settings: &mut Table) -> String {
+    let named = balancer
+        .remove("policy")
+        .and_then(|name| name.as_str().map(str::to_owned));
+    let standard = defaults(system, Defaults::Standard, None);
+    let lacks = |table: &&str| standard.contains_key(*table) && !balancer.contains_key(*table);
+    let is_plain = ["health_checks", "outlier_ejection"].iter().any(lacks);
+    let parameters = named
+        .as_deref()
+        .unwrap_or(system.settings(&system.variant()).0);
+    let kind = if is_plain {
+        Defaults::Plain
+    } else {
+        Defaults::Standard
+    };
+    let defaults = defaults(system, kind, Some(parameters));
+    balancer.retain(|key, _| OF_BALANCERS.contains(&key) || defaults.contains_key(key));
+    let mut balancer = balancer.clone();
+    override_default_retries(&mut balancer, &defaults);
+    remove_defaults(&defaults, &mut balancer);
+    if is_plain {
+        balancer.insert("plain".to_owned(), true.into());
+    }
+    let name = named.unwrap_or_else(|| system.name.to_owned());
+    let value = if balancer.is_empty() {
+        Value::from(name.clone())
+    } else {
+        Table::from_iter([(name.clone(), balancer.into())]).into()
+    };
+    settings.insert("policy".to_owned(), value);
+    name
+}
+
+/// Switches off retry settings that `defaults` has and `balancer` lacks. Omitting them would
+/// inherit the default.
+fn override_default_retries(balancer: &mut Table, defaults: &Table) {
+    let (waits, timeout) = (
+        "workload.retries.backoff",
+        "workload.retries.attempt_timeout",
+    );
+    match (at(balancer, RETRIES), at(defaults, RETRIES)) {
+        (None, Some(_)) => set(balancer, "workload.retries.max", "0"),
+        (Some(_), _) if at(balancer, waits).is_none() && at(defaults, waits).is_some() => {
+            set(balancer, "workload.retries.backoff.base", "'1us'");
+        }
+        _ => {}
+    }
+    // A scenario may only retry on `timed_out` if it has an attempt timeout.
+    if at(balancer, timeout).is_none()
+        && let Some(Value::Array(mut on)) = take(balancer, "workload.retries.on")
+    {
+        on.retain(|kind| kind.as_str() != Some("timed_out"));
+        set(
+            balancer,
+            "workload.retries.on",
+            &Value::from(on).to_string(),
+        );
+    }
+}
+
+/// Removes the values that equal `defaults`, and the tables that become empty.
+fn remove_defaults(defaults: &Table, balancer: &mut Table) {
+    balancer.retain(|key, value| {
+        let default = defaults.get(key);
+        if let (Value::Table(inner), Some(Value::Table(defaults))) = (&mut *value, default) {
+            remove_defaults(defaults, inner);
+        }
+        Some(&*value) != default && value.as_table().is_none_or(|table| !table.is_empty())
+    });
+}
+
+/// Returns a table with the `servers.*` keys of each server. `shared_effects` apply to all servers.
+fn server_settings(servers: &[(&Server, Vec<Effect>)], shared_effects: &[Effect]) -> Vec<Table> {
+    let settings_of = |(_, effects): &(_, Vec<Effect>)| {
+        let mut settings = Table::new();
+        let effects = shared_effects
+            .iter()
+            .chain(effects)
+            .filter(|effect| effect.key.starts_with("servers."));
+        apply(&mut settings, effects.cloned().collect());
+        settings
+    };
+    servers.iter().map(settings_of).collect()
+}
+
+/// Returns the `[[servers]]` tables. Servers with equal `settings` form one group.
+fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> {
+    // The settings, the server count by zone, and the name of each group.
+    let mut groups: Vec<(Table, BTreeMap<&str, u32>, &str)> = Vec::new();
+    let defaults: Table = "servers = { priority = 0, weight = 1 }"
+        .parse()
+        .expect("TOML");
+    for ((server, _), mut settings) in servers.iter().zip(settings.iter().cloned()) {
+        remove_defaults(&defaults, &mut settings);
+        let group = settings
+            .remove("servers")
+            .and_then(|group| group.as_table().cloned());
+        let group = group.unwrap_or_default();
+        let existing = groups.iter().position(|(other, ..)| *other == group);
+        let number = existing.unwrap_or(groups.len());
+        if existing.is_none() {
+            groups.push((group, BTreeMap::new(), group_name(&server.name)));
+        }
+        let count = groups[number].1.entry(&server.zone).or_default();
+        *count = count.saturating_add(server.count);
+    }
+    let names: BTreeSet<&str> = groups.iter().map(|(.., name)| *name).collect();
+    let has_names = groups.len() > 1 && names.len() == groups.len() && !names.contains("");
+    let table = |(overrides, counts, name): (Table, BTreeMap<&str, u32>, &str)| {
+        let mut group: Table = ASSUMED_SERVER_SETTINGS.parse().expect("TOML");
+        lay(&mut group, overrides);
+        // If the load balancer sends fewer concurrent requests than the assumed concurrency, the
+        // assumed utilization would be an overload.
+        if let Some(limit) = group
+            .get("limit")
+            .filter(|limit| limit.as_integer() < group["capacity"].as_integer())
+        {
+            group.insert("capacity".to_owned(), limit.clone());
+        }
+        group.extend([count(&counts)]);
+        if has_names {
+            group.insert("name".to_owned(), name.into());
+        }
+        group
+    };
+    groups.into_iter().map(table).collect()
+}
+
+/// Returns the `count` entry of a group: a table by zone, or the total if any zone is unknown.
+fn count(zones: &BTreeMap<&str, u32>) -> (String, Value) {
+    let by_zone = zones
+        .iter()
+        .map(|(zone, count)| (sanitize_name(zone), i64::from(*count).into()));
+    let all = || {
+        zones
+            .values()
+            .map(|count| i64::from(*count))
+            .sum::<i64>()
+            .into()
+    };
+    let is_known = !zones.contains_key("");
+    (
+        "count".to_owned(),
+        if is_known {
+            by_zone.collect::<Table>().into()
+        } else {
+            all()
+        },
+    )
+}
+
+/// Derives a group name from a server name: `web` for `web-1`. Returns an empty string for an
+/// address.
+fn group_name(server: &str) -> &str {
+    let name = server.trim_end_matches(|c: char| !c.is_ascii_alphabetic());
+    let fits = name.len() <= 100 && name.chars().all(is_name_char);
+    if fits && name.starts_with(|c: char| c.is_ascii_alphabetic()) {
+        name
+    } else {
+        ""
+    }
+}
+
+/// Returns a warning about settings that differ between servers but have a single value in a
+/// scenario.
+fn warn_about_differences(servers: &[(&Server, Vec<Effect>)]) -> Option<String> {
+    let (_, first) = servers.first()?;
+    let different = servers.iter().flat_map(|(_, other)| {
+        let added = other.iter().filter(|effect| !first.contains(effect));
+        added.chain(first.iter().filter(|effect| !other.contains(effect)))
+    });
+    let names = different.filter_map(|effect| effect.key.split('.').next());
+    let names: BTreeSet<&str> = names
+        .filter(|name| !PER_SERVER_KEYS.contains(name))
+        .collect();
+    let names: Vec<&str> = names.into_iter().collect();
+    let text = "servers differ in it; here the first value in the file holds for all";
+    (!names.is_empty()).then(|| format!("{}: {text}", names.join(", ")))
+}

@@ -1,0 +1,93 @@
+//! The reasons why a line of a log or trace is skipped as bad.
+
+use std::fmt;
+use std::mem::discriminant;
+
+/// Why a line cannot be used. It displays as a phrase that follows the line's position.
+#[derive(Clone, Debug)]
+pub enum BadLine {
+    /// The line exceeds the reader's length limit.
+    TooLong,
+    /// In a streamed file, the request arrived before an earlier line's request.
+    OutOfOrder {
+        /// How much earlier it arrived.
+        late_ns: u64,
+    },
+    /// A line of a JSON log is not valid JSON.
+    NotJson,
+    /// A line of a text log has no timestamp.
+    NoTimestamp,
+    /// The line ends before the last field that is needed.
+    TooFewFields {
+        /// The number of fields in the line.
+        actual: usize,
+        /// The number of fields that the format needs.
+        expected: usize,
+    },
+    /// The value of a field cannot be parsed.
+    InvalidValue {
+        /// The name of the field.
+        field: String,
+        /// The text in the field.
+        value: String,
+        /// What the field should hold.
+        expected: ValueKind,
+    },
+}
+
+/// The kind of value that a field holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueKind {
+    /// An HTTP status code.
+    Status,
+    /// A token count or the block hashes of an LLM prompt.
+    Prompt,
+    /// A timestamp or a duration.
+    Time,
+}
+
+impl BadLine {
+    /// Returns whether two lines are counted together: they have the same problem in the same
+    /// field, whatever their values are.
+    pub fn is_same_kind(&self, other: &Self) -> bool {
+        discriminant(self) == discriminant(other) && self.invalid_field() == other.invalid_field()
+    }
+
+    fn invalid_field(&self) -> Option<(&str, ValueKind)> {
+        match self {
+            Self::InvalidValue {
+                field, expected, ..
+            } => Some((field, *expected)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for BadLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TooLong => f.write_str("is longer than 1 MiB"),
+            Self::OutOfOrder { late_ns } => write!(
+                f,
+                "is {late_ns} ns earlier than a line above it; sort the lines by time"
+            ),
+            Self::NotJson => f.write_str("is no JSON object"),
+            Self::NoTimestamp => f.write_str("has no time"),
+            Self::TooFewFields { actual, expected } => {
+                write!(f, "has {actual} of {expected} fields")
+            }
+            Self::InvalidValue {
+                field,
+                value,
+                expected,
+            } => {
+                let expected = match expected {
+                    ValueKind::Status => "status",
+                    ValueKind::Prompt => "part of a prompt",
+                    ValueKind::Time => "time",
+                };
+                write!(f, "`{field}`: `{value:.60}` is no {expected}")
+            }
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The state of one emulated server. Like a simulated one, it has slots, a queue and faults.
+
+use std::collections::VecDeque;
+
+use sim_core::base::ids::ServerId;
+use sim_core::base::rng::{Purpose, Stream, below};
+use sim_core::base::time::Nanos;
+use sim_core::config::Slowdown;
+use sim_core::config::fault_schedule::{Change, End};
+use sim_core::config::setup::{GroupSetup, Setup};
+
+use crate::poller::Token;
+
+/// The range of the random integers that are compared with an error rate.
+const RANDOM_RANGE: u32 = 1 << 30;
+
+/// Work that a proxy sends to a server.
+#[derive(Clone, Copy, Debug)]
+pub enum Job {
+    /// A health check. It queues like a request but takes no time.
+    Check,
+    /// A request with its demand, from which the service time is computed.
+    Request(u64),
+}
+
+/// An emulated server, without its sockets.
+pub struct MockBackend<'a> {
+    group: &'a GroupSetup,
+    /// Whether a request's demand is its service time.
+    demand_is_service: bool,
+    /// Increases with each crash and recovery. Connections of an earlier generation get no
+    /// response.
+    pub generation: u32,
+    down: Option<End>,
+    slots: u32,
+    slow: Option<Slowdown>,
+    /// The error rate, and whether health checks still pass.
+    failing: Option<(f64, bool)>,
+    /// Whether the server is shutting down, during which it fails health checks.
+    is_stopping: bool,
+    busy: u32,
+    waiting: VecDeque<(Token, Job)>,
+    rng: Stream,
+}
+
+impl<'a> MockBackend<'a> {
+    /// Creates a healthy, idle server.
+    pub fn new(setup: &Setup, group: &'a GroupSetup, id: ServerId) -> Self {
+        Self {
+            group,
+            demand_is_service: setup.demand_is_service,
+            generation: 0,
+            down: None,
+            slots: group.capacity,
+            slow: None,
+            failing: None,
+            is_stopping: false,
+            busy: 0,
+            waiting: VecDeque::new(),
+            rng: setup.server_stream(Purpose::ServerFault, id),
+        }
+    }
+
+    /// Applies a fault or a recovery.
+    pub fn change(&mut self, change: Change) {
+        match change {
+            Change::Crash(end) => self.reset(Some(end)),
+            Change::Recover | Change::Open | Change::Join => self.reset(None),
+            Change::Slow(slowdown) => self.slow = Some(slowdown),
+            Change::Heal => self.slow = None,
+            Change::FailFast {
+                share,
+                passes_checks,
+            } => {
+                self.failing = Some((share, passes_checks));
+            }
+            Change::Sound => self.failing = None,
+            Change::Slots(slots) => self.slots = slots,
+            Change::AllSlots => self.slots = self.group.capacity,
+            Change::Stop => self.is_stopping = true,
+            // These changes would have to be signaled to the proxy, which is not emulated.
+            Change::Drain | Change::Resume | Change::Leave | Change::Close => {}
+        }
+    }
+
+    /// Drops all work and starts a new generation.
+    fn reset(&mut self, down: Option<End>) {
+        (self.down, self.is_stopping) = (down, false);
+        self.generation += 1;
+        self.busy = 0;
+        self.waiting.clear();
+    }
+
+    /// Receives a job. Returns the status of an immediate response, or `None` if the job is queued
+    /// or the server is down.
+    pub fn submit(&mut self, from: Token, job: Job) -> Option<u16> {
+        if self.down.is_some() {
+            return None;
+        }
+        if self.is_stopping && matches!(job, Job::Check) {
+            return Some(500);
+        }
+        if let Some((share, spares_checks)) = self.failing
+            && !(spares_checks && matches!(job, Job::Check))
+            && f64::from(below(&mut self.rng, RANDOM_RANGE)) < share * f64::from(RANDOM_RANGE)
+        {
+            return Some(500);
+        }
+        if self.busy + self.waiting.len() as u32 >= self.group.room_with(self.slots) {
+            return Some(503);
+        }
+        self.waiting.push_back((from, job));
+        None
+    }
+
+    /// Starts the next queued job if a slot is free. Returns its connection and its service time.
+    pub fn start_next(&mut self) -> Option<(Token, Nanos)> {
+        if self.busy >= self.slots {
+            return None;
+        }
+        let (from, job) = self.waiting.pop_front()?;
+        self.busy += 1;
+        Some((
+            from,
+            match job {
+                Job::Check => 0,
+                Job::Request(demand) => {
+                    self.group
+                        .service_ns(demand, self.demand_is_service, self.slow)
+                }
+            },
+        ))
+    }
+
+    /// Frees the slot of a job that started in `generation`. Returns false if a crash has dropped
+    /// the job.
+    pub fn finish(&mut self, generation: u32) -> bool {
+        let is_same = generation == self.generation;
+        self.busy -= u32::from(is_same);
+        is_same
+    }
+}

@@ -1,0 +1,319 @@
+//! Runs an experiment: starts the proxy processes of each trial, waits for the trials, and stops
+//! the processes.
+
+#![expect(clippy::disallowed_types, reason = "real proxies need the wall clock")]
+
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::{SocketAddrV4, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc::{self, Receiver};
+use std::thread::{self, ScopedJoinHandle, sleep};
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+use sim_core::base::time::{Nanos, seconds};
+
+use crate::config_rewrite::{Copied, Places, System};
+use crate::testbed::{Testbed, free_proxy_address, timer_phase};
+use crate::{Program, Proof, Proved};
+
+/// How long a proxy may take to forward its first request.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a proxy is given to finish its startup work after that.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// How often proxies and trials are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Enough file descriptors for all connections of most experiments.
+const EXPECTED_DESCRIPTORS: i32 = 4_000;
+
+/// A proxy process, which is killed when this value is dropped.
+struct ProxyProcess<'a> {
+    system: &'a System,
+    /// The index of its trial.
+    trial: usize,
+    child: Child,
+    /// The lines that it prints, each with its time.
+    log: Receiver<(Instant, String)>,
+    copied: Copied,
+}
+
+impl ProxyProcess<'_> {
+    /// Kills the process and returns what it printed.
+    fn end(&mut self) -> Vec<(Instant, String)> {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        std::iter::from_fn(|| self.log.recv_timeout(POLL_INTERVAL).ok()).collect()
+    }
+}
+
+impl Drop for ProxyProcess<'_> {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// Runs all trials of an experiment concurrently.
+///
+/// # Errors
+///
+/// Fails if a configuration cannot be rewritten, a proxy does not start, or a socket fails.
+pub fn run(experiment: &Proof<'_>) -> Result<Proved, String> {
+    let Proof {
+        programs,
+        trials,
+        stop,
+        told,
+    } = experiment;
+    raise_descriptor_limit();
+    let temp_dir = tempfile::Builder::new().prefix("lbsim-prove-").tempdir();
+    let temp_dir = temp_dir.map_err(|error| format!("cannot make a folder for copies: {error}"))?;
+    let failed = |error: io::Error| format!("cannot emulate the servers: {error}");
+    let (mut testbeds, mut running, mut balancers) = (Vec::new(), Vec::new(), Vec::new());
+    let mut result = Proved::default();
+    for (number, trial) in trials.iter().enumerate() {
+        let numbers = balancers.len()..balancers.len() + trial.setup.nodes as usize;
+        let addresses = numbers
+            .map(free_proxy_address)
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(failed)?;
+        let testbed =
+            Testbed::new(&trial.setup, &trial.requests, addresses.clone()).map_err(failed)?;
+        for balancer in &addresses {
+            let places = Places {
+                balancer: *balancer,
+                servers: &testbed.servers,
+                lines: &trial.lines,
+            };
+            for program in *programs {
+                let copied = (program.system.copy)(program.file, &places)?;
+                result.left_out.clone_from(&copied.left_out);
+                let folder = temp_dir.path().join(running.len().to_string());
+                running.push(start(program, &folder, copied, number)?);
+            }
+        }
+        balancers.extend(addresses);
+        testbeds.push(testbed);
+    }
+    let (is_ready, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
+    let durations = trials
+        .iter()
+        .map(|trial| timer_phase(&trial.setup).interval_ns + trial.setup.window_end_ns);
+    let duration_s = seconds(durations.max().unwrap_or(1));
+    thread::scope(|scope| {
+        let testbeds = testbeds
+            .into_iter()
+            .map(|testbed| scope.spawn(|| testbed.run(&is_ready, &is_over)));
+        let testbeds: Vec<_> = testbeds.collect();
+        let (ready, now) = (
+            wait_until_ready(balancers, &mut running, stop),
+            Instant::now(),
+        );
+        while ready.is_ok()
+            && !stop.load(Relaxed)
+            && !testbeds.iter().all(ScopedJoinHandle::is_finished)
+        {
+            is_ready.store(now.elapsed() >= SETTLE_TIME, Relaxed);
+            told((now.elapsed().as_secs_f64() / duration_s).min(1.0));
+            sleep(POLL_INTERVAL);
+        }
+        is_over.store(true, Relaxed);
+        ready?;
+        for (number, testbed) in testbeds.into_iter().enumerate() {
+            let (mut run, begin) = testbed.join().expect("no panic").map_err(failed)?;
+            let log = running
+                .iter_mut()
+                .filter(|process| process.trial == number)
+                .flat_map(ProxyProcess::end);
+            run.log = log
+                .map(|(at, line)| ((at - begin).as_nanos() as Nanos, line))
+                .collect();
+            result.runs.push(run);
+        }
+        Ok(result)
+    })
+}
+
+/// Raises the limit on open files to its maximum, because each connection needs a descriptor.
+fn raise_descriptor_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(
+        Resource::Nofile,
+        rustix::process::Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    );
+    // Growing the kernel's descriptor table stalls all threads for milliseconds, so do it before
+    // the trials.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), EXPECTED_DESCRIPTORS);
+}
+
+/// Builds a command from one of the command lines of `system`. `program` overrides the executable.
+fn command(line: &str, system: &System, program: Option<&Path>) -> Command {
+    let mut words = line.split(' ');
+    let name = words.next().unwrap_or_default();
+    // Debian installs servers in /usr/sbin, which is not in a normal user's PATH.
+    let folders = env::var_os("PATH").unwrap_or_default();
+    let folders = env::split_paths(&folders).chain([PathBuf::from("/usr/sbin")]);
+    let installed = || {
+        { folders }
+            .map(|folder| folder.join(name))
+            .find(|path| path.is_file())
+    };
+    // The proxy runs in another directory, so a relative path would not resolve.
+    let given = program.map(|path| {
+        std::path::absolute(path)
+            .ok()
+            .filter(|absolute| absolute.is_file())
+            .unwrap_or_else(|| path.into())
+    });
+    let mut command = Command::new(given.or_else(installed).unwrap_or_else(|| name.into()));
+    command.args(words.map(|word| word.replace("FILE", system.file)));
+    command.stdin(Stdio::null());
+    command
+}
+
+/// Runs the proxy to get its name and version, such as `HAProxy 2.6.12`.
+///
+/// # Errors
+///
+/// Fails if the proxy cannot be started.
+pub fn version(system: &System, program: Option<&Path>) -> Result<String, String> {
+    let output = command(system.version, system, program).output();
+    let output = output.map_err(|error| describe_spawn_error(system, program, &error))?;
+    let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let is_version =
+        |word: &&str| word.contains('.') && word.contains(|c: char| c.is_ascii_digit());
+    // Take the last match in a line, because the path of the executable may come first.
+    let version = |line: &str| {
+        line.split([' ', '/', '-'])
+            .rfind(is_version)
+            .map(str::to_owned)
+    };
+    let version = output.lines().find_map(version).unwrap_or_default();
+    Ok(format!(
+        "{} {}",
+        system.title,
+        version.trim_start_matches('v')
+    ))
+}
+
+/// Writes the configuration to the new directory `folder` and starts the proxy there.
+fn start<'a>(
+    &Program { system, path, .. }: &Program<'a>,
+    folder: &Path,
+    copied: Copied,
+    trial: usize,
+) -> Result<ProxyProcess<'a>, String> {
+    let failed = |error| format!("cannot write a copy of the file: {error}");
+    fs::create_dir(folder).map_err(failed)?;
+    fs::write(folder.join(system.file), &copied.text).map_err(failed)?;
+    let (reader, writer) = io::pipe().map_err(failed)?;
+    let mut run = command(system.run, system, path);
+    run.current_dir(folder)
+        .stdout(writer.try_clone().map_err(failed)?)
+        .stderr(writer);
+    // Otherwise Caddy would clean up the certificates of the user's real installation.
+    run.env("XDG_DATA_HOME", folder)
+        .env("XDG_CONFIG_HOME", folder);
+    let child = run
+        .spawn()
+        .map_err(|error| describe_spawn_error(system, path, &error))?;
+    let (sender, log) = mpsc::channel();
+    let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
+    thread::spawn(move || lines.try_for_each(|line| sender.send((Instant::now(), line))));
+    Ok(ProxyProcess {
+        system,
+        trial,
+        child,
+        log,
+        copied,
+    })
+}
+
+fn describe_spawn_error(system: &System, program: Option<&Path>, error: &io::Error) -> String {
+    match program {
+        None if error.kind() == ErrorKind::NotFound => {
+            format!(
+                "no {} was found here: --program PATH names one",
+                system.title
+            )
+        }
+        _ => format!(
+            "{} does not start: {error}",
+            program.unwrap_or(Path::new(system.name)).display()
+        ),
+    }
+}
+
+/// Waits until every proxy forwards a request. Fails if one exits or takes too long.
+fn wait_until_ready(
+    mut balancers: Vec<SocketAddrV4>,
+    running: &mut [ProxyProcess<'_>],
+    stop: &AtomicBool,
+) -> Result<(), String> {
+    let responds = |balancer: &SocketAddrV4| {
+        let mut stream = TcpStream::connect_timeout(&(*balancer).into(), POLL_INTERVAL).ok()?;
+        stream.set_read_timeout(Some(POLL_INTERVAL)).ok()?;
+        stream
+            .write_all(b"GET / HTTP/1.1\r\nHost: lbsim\r\nX-Lbsim: ready\r\n\r\n")
+            .ok()?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).ok()?;
+        status.ends_with(b" 200").then_some(())
+    };
+    let begin = Instant::now();
+    loop {
+        balancers.retain(|balancer| responds(balancer).is_none());
+        if stop.load(Relaxed) || balancers.is_empty() {
+            return Ok(());
+        }
+        let ended = running
+            .iter_mut()
+            .position(|process| !matches!(process.child.try_wait(), Ok(None)));
+        if ended.is_some() || begin.elapsed() > STARTUP_TIMEOUT {
+            let process = &mut running[ended.unwrap_or(0)];
+            return Err(format!(
+                "{} does not run with a copy of it: {}",
+                process.system.title,
+                describe_startup_failure(process)
+            ));
+        }
+        sleep(POLL_INTERVAL);
+    }
+}
+
+/// Stops a proxy and returns its error message. A line number in the rewritten configuration is
+/// mapped back to the user's file.
+fn describe_startup_failure(running: &mut ProxyProcess<'_>) -> String {
+    let log: Vec<String> = running.end().into_iter().map(|(_, line)| line).collect();
+    let ProxyProcess { system, copied, .. } = running;
+    let name = format!("{}:", system.file);
+    let line = |text: &str| {
+        let (before, rest) = text.split_once(&name)?;
+        let digits = rest
+            .find(|c: char| !c.is_ascii_digit())
+            .unwrap_or(rest.len());
+        let number = rest[..digits].parse::<usize>().ok()?;
+        let source_line = copied
+            .lines
+            .get(number.checked_sub(1)?)
+            .filter(|line| **line > 0)?;
+        let after = rest[digits..].trim_matches([']', ' ', ':']);
+        // NGINX prints the time and its process ID, then the reason, then the location.
+        let before = before.split_once(": ").map_or(before, |(_, rest)| rest);
+        let before = before
+            .rsplit_once(" in ")
+            .map_or(before, |(reason, _)| reason);
+        Some(format!(
+            "line {source_line}: {}",
+            if after.is_empty() { before } else { after }
+        ))
+    };
+    let last = log.iter().rfind(|text| !text.trim().is_empty()).cloned();
+    let message = log.iter().find_map(|text| line(text)).or(last);
+    message.unwrap_or_else(|| "it passes no request on".to_owned())
+}

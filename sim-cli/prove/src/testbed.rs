@@ -1,0 +1,489 @@
+//! Emulates the servers and clients around a real proxy. They all run in one thread, so they share
+//! one clock.
+
+#![expect(clippy::disallowed_types, reason = "real proxies need the wall clock")]
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use rustix::fd::OwnedFd;
+use rustix::net::getsockname;
+use sim_core::base::ids::{NodeId, ServerId};
+use sim_core::base::rng::{Purpose, RngExt};
+use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::config::fault_schedule::{Change, End};
+use sim_core::config::setup::Setup;
+use sim_core::model::result::Outcome;
+
+use crate::mock_backend::{Job, MockBackend};
+use crate::poller::{Poller, Token, black_hole, connect_to, listen_on};
+use crate::{Request, Run};
+
+/// The first two bytes of the loopback network in which each emulated server has its own address.
+/// Other programs do not use it by default.
+const NETWORK: [u8; 2] = [127, 77];
+/// The number of server addresses per /24 subnet.
+const SERVERS_PER_SUBNET: usize = 250;
+/// How often the start and stop flags are checked.
+const POLL_INTERVAL_NS: Nanos = 50 * MILLISECOND;
+/// The longest proxy timer with which the start of a trial is aligned. A longer one would delay the
+/// trial too much.
+const MAX_ALIGNED_INTERVAL_NS: Nanos = 60 * SECOND;
+
+/// What a socket is used for.
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    /// The listening socket of the server with this index.
+    Listener(usize),
+    /// A connection from a proxy to server `id`, which accepted it in `generation`.
+    Server { id: usize, generation: u32 },
+    /// A connection from a client to proxy `node`, with the index of the request in flight.
+    Client { node: usize, request: Option<usize> },
+}
+
+/// An event that is scheduled for a later time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    /// Server `id` finishes a job that it received on the connection `token` in `generation`.
+    Respond {
+        id: usize,
+        generation: u32,
+        token: Token,
+    },
+    /// The fault with this index in the plan takes effect.
+    Change(usize),
+    /// The client of the request with this index times out.
+    ClientTimeout(usize),
+}
+
+/// The emulated servers and clients of one trial.
+pub struct Testbed<'a> {
+    setup: &'a Setup,
+    requests: &'a [Request],
+    /// The addresses on which the proxies listen.
+    balancers: Vec<SocketAddrV4>,
+    /// The addresses on which the servers listen.
+    pub servers: Vec<SocketAddrV4>,
+    sockets: Poller<Role>,
+    backends: Vec<MockBackend<'a>>,
+    /// For each server, the sockets that keep it unreachable. Empty while it is reachable.
+    black_holes: Vec<Vec<OwnedFd>>,
+    due: BinaryHeap<Reverse<(Nanos, Timer)>>,
+    /// The idle client connections to each proxy.
+    idle: Vec<Vec<Token>>,
+    /// The connection of each request that is in flight.
+    in_flight: Vec<Option<Token>>,
+    /// When the first server last received a health check, or else when the first request was
+    /// forwarded.
+    last_check: Option<Instant>,
+    run: Run,
+}
+
+/// Returns a free address for the proxy with index `number`.
+///
+/// Each proxy gets its own IP address, which no client uses, because HAProxy would silently share a
+/// port with another process.
+pub fn free_proxy_address(number: usize) -> io::Result<SocketAddrV4> {
+    let [a, b] = NETWORK;
+    let address = Ipv4Addr::new(a, b, 255, number as u8 + 1);
+    port(&listen_on(SocketAddrV4::new(address, 0))?).map(|port| SocketAddrV4::new(address, port))
+}
+
+/// The periodic timer of a simulated load balancer.
+pub struct TimerPhase {
+    /// The time between two ticks.
+    pub interval_ns: Nanos,
+    /// The time of the first tick.
+    first_ns: Nanos,
+}
+
+/// Returns the health check timer of the simulation's first load balancer, or else its outlier
+/// detection timer. Without a timer to align with, the interval is 1 ns.
+pub fn timer_phase(setup: &Setup) -> TimerPhase {
+    let checks = setup
+        .health
+        .health_checks
+        .map(|checks| (checks.interval_ns, Purpose::HealthChecks));
+    let sweeps = setup
+        .health
+        .outlier_ejection
+        .map(|detection| (detection.interval_ns, Purpose::Ejection));
+    let timer = checks
+        .or(sweeps)
+        .filter(|(interval_ns, _)| *interval_ns <= MAX_ALIGNED_INTERVAL_NS);
+    let (interval_ns, first_ns) = timer.map_or((1, 0), |(interval_ns, purpose)| {
+        let phase = setup.node_stream(purpose, NodeId(0)).random::<f64>();
+        (interval_ns, (phase * interval_ns as f64) as Nanos)
+    });
+    TimerPhase {
+        interval_ns,
+        first_ns,
+    }
+}
+
+fn port(listener: &OwnedFd) -> io::Result<u16> {
+    let address = SocketAddrV4::try_from(getsockname(listener)?)?;
+    Ok(address.port())
+}
+
+impl<'a> Testbed<'a> {
+    /// Creates a testbed whose servers are already listening.
+    pub fn new(
+        setup: &'a Setup,
+        requests: &'a [Request],
+        balancers: Vec<SocketAddrV4>,
+    ) -> io::Result<Self> {
+        let [a, b] = NETWORK;
+        let address = |i: usize| {
+            Ipv4Addr::new(
+                a,
+                b,
+                (i / SERVERS_PER_SUBNET) as u8,
+                (i % SERVERS_PER_SUBNET) as u8 + 1,
+            )
+        };
+        let groups = setup.groups.iter();
+        let groups = groups.flat_map(|group| (0..group.count).map(move |_| group));
+        let backends = groups
+            .zip(0..)
+            .map(|(group, id)| MockBackend::new(setup, group, ServerId(id)));
+        let mut testbed = Self {
+            setup,
+            requests,
+            idle: vec![Vec::new(); balancers.len()],
+            balancers,
+            servers: Vec::new(),
+            sockets: Poller::new()?,
+            backends: backends.collect(),
+            black_holes: Vec::new(),
+            due: BinaryHeap::new(),
+            in_flight: vec![None; requests.len()],
+            last_check: None,
+            run: Run::default(),
+        };
+        let mut port = 0;
+        for i in 0..testbed.backends.len() {
+            let listener = listen_on(SocketAddrV4::new(address(i), port))?;
+            // The first listener picks a free port, and all others reuse it.
+            port = self::port(&listener)?;
+            testbed.servers.push(SocketAddrV4::new(address(i), port));
+            testbed.sockets.add(listener, Role::Listener(i))?;
+            testbed.black_holes.push(Vec::new());
+        }
+        Ok(testbed)
+    }
+
+    /// Responds to health checks until the proxies are `ready` and their timers have the same phase
+    /// as at the start of the simulation. Returns that moment.
+    ///
+    /// The phase matters because the impact of a fault depends on how soon the next check comes.
+    fn wait(&mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<Instant> {
+        let mut begin = None;
+        while !stop.load(Relaxed) {
+            let now = Instant::now();
+            if begin.is_none() && ready.load(Relaxed) {
+                let TimerPhase {
+                    interval_ns,
+                    first_ns,
+                } = timer_phase(self.setup);
+                let since_ns = self
+                    .last_check
+                    .map_or(0, |at| (now - at).as_nanos() as Nanos);
+                begin = Some(
+                    now + Duration::from_nanos(interval_ns - (since_ns + first_ns) % interval_ns),
+                );
+            }
+            let left_ns = begin.map_or(POLL_INTERVAL_NS, |begin| (begin - now).as_nanos() as Nanos);
+            if left_ns == 0 {
+                break;
+            }
+            self.step(|| 0, left_ns)?;
+        }
+        Ok(Instant::now())
+    }
+
+    /// Fires the timers that are due, then handles socket events. Waits no longer than until
+    /// `next_ns`.
+    fn step(&mut self, now: impl Fn() -> Nanos, next_ns: Nanos) -> io::Result<()> {
+        while let Some(Reverse((due_ns, due))) = self.due.peek().copied()
+            && due_ns <= now()
+        {
+            self.due.pop();
+            self.fire(due, due_ns)?;
+        }
+        let next_ns = self
+            .due
+            .peek()
+            .map_or(next_ns, |Reverse((due_ns, _))| next_ns.min(*due_ns));
+        for token in self
+            .sockets
+            .wait(next_ns.saturating_sub(now()).min(POLL_INTERVAL_NS))?
+        {
+            self.handle_socket_event(token, now())?;
+        }
+        Ok(())
+    }
+
+    /// Runs the trial until all measured requests have ended. Returns the result and the start
+    /// time.
+    pub fn run(mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<(Run, Instant)> {
+        let begin = self.wait(ready, stop)?;
+        let now = || begin.elapsed().as_nanos() as Nanos;
+        let window = self.setup.window();
+        let plan = self.setup.plan.servers.iter().enumerate();
+        let quantum_ns = self.setup.ticks.quantum_ns;
+        self.due.extend(
+            plan.map(|(i, planned)| Reverse((planned.quantum * quantum_ns, Timer::Change(i)))),
+        );
+        let (mut next, mut counted) = (0, 0);
+        while !stop.load(Relaxed) {
+            while let Some(request) = self
+                .requests
+                .get(next)
+                .filter(|request| request.at_ns <= now())
+            {
+                if window.contains(&request.at_ns) {
+                    self.run.late_ns.push(now() - request.at_ns);
+                    counted = next + 1;
+                }
+                self.send(next)?;
+                next += 1;
+            }
+            let has_ended = || self.in_flight[..counted].iter().all(Option::is_none);
+            if now() >= self.setup.limit_ns || now() >= window.end && has_ended() {
+                break;
+            }
+            self.step(
+                now,
+                self.requests
+                    .get(next)
+                    .map_or(Nanos::MAX, |request| request.at_ns),
+            )?;
+        }
+        Ok((self.finish(), begin))
+    }
+
+    /// Records the requests that are still in flight, with their latency so far.
+    fn finish(mut self) -> Run {
+        for request in 0..self.requests.len() {
+            if self.in_flight[request].is_some() {
+                self.record_outcome(request, Outcome::InFlight, self.setup.limit_ns);
+            }
+        }
+        self.run.took_ns.sort_unstable();
+        self.run.late_ns.sort_unstable();
+        self.run
+    }
+
+    fn send(&mut self, number: usize) -> io::Result<()> {
+        let Request {
+            at_ns, node, key, ..
+        } = self.requests[number];
+        let node = node as usize % self.balancers.len();
+        if let Some(timeout_ns) = self.setup.workload.attempts.timeout_ns {
+            self.due
+                .push(Reverse((at_ns + timeout_ns, Timer::ClientTimeout(number))));
+        }
+        let role = Role::Client {
+            node,
+            request: Some(number),
+        };
+        let idle = std::iter::from_fn(|| self.idle[node].pop());
+        let idle = idle
+            .into_iter()
+            .find(|token| self.sockets.get(*token).is_some());
+        let token = match idle {
+            Some(token) => token,
+            None => self.sockets.add(connect_to(self.balancers[node])?, role)?,
+        };
+        if let Some(socket) = self.sockets.get(token) {
+            socket.role = role;
+        }
+        self.in_flight[number] = Some(token);
+        // Without keys in the workload, give each request its own path so that hashing spreads
+        // them.
+        let key = if key == 0 { number as u64 } else { key };
+        let text = format!("GET /{key:x} HTTP/1.1\r\nHost: lbsim\r\nX-Lbsim: {number}\r\n\r\n");
+        self.sockets.write(token, text.as_bytes());
+        Ok(())
+    }
+
+    fn record_outcome(&mut self, number: usize, outcome: Outcome, at_ns: Nanos) {
+        let arrived_ns = self.requests[number].at_ns;
+        if self.in_flight[number].take().is_none() || !self.setup.window().contains(&arrived_ns) {
+            return;
+        }
+        self.run.counts.arrived += 1;
+        self.run.counts.by_outcome[outcome as usize] += 1;
+        if outcome.has_latency() {
+            self.run.took_ns.push(at_ns.saturating_sub(arrived_ns));
+        }
+    }
+
+    fn fire(&mut self, due: Timer, at_ns: Nanos) -> io::Result<()> {
+        match due {
+            Timer::Respond {
+                id,
+                generation,
+                token,
+            } => {
+                if self.backends[id].finish(generation) {
+                    self.respond(token, 200);
+                    // Use the planned time, so that a late timer does not delay the queued
+                    // requests.
+                    self.start_queued(id, at_ns);
+                }
+            }
+            Timer::ClientTimeout(number) => {
+                if let Some(token) = self.in_flight[number] {
+                    self.record_outcome(number, Outcome::TimedOut, at_ns);
+                    self.sockets.remove(token);
+                }
+            }
+            Timer::Change(number) => {
+                let planned = &self.setup.plan.servers[number];
+                for id in planned.first..planned.end {
+                    self.change(id as usize, planned.change)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts queued jobs on server `id` while it has free slots.
+    fn start_queued(&mut self, id: usize, at_ns: Nanos) {
+        while let Some((token, takes_ns)) = self.backends[id].start_next() {
+            let due = Timer::Respond {
+                id,
+                generation: self.backends[id].generation,
+                token,
+            };
+            self.due.push(Reverse((at_ns + takes_ns, due)));
+        }
+    }
+
+    fn respond(&mut self, token: Token, status: u16) {
+        let text = format!("HTTP/1.1 {status} lbsim\r\nContent-Length: 0\r\n\r\n");
+        self.sockets.write(token, text.as_bytes());
+    }
+
+    /// Applies a fault or a recovery to server `id` and its sockets.
+    fn change(&mut self, id: usize, change: Change) -> io::Result<()> {
+        self.backends[id].change(change);
+        let is_listener = |role| role == Role::Listener(id);
+        let listener = |sockets: &mut Poller<Role>| {
+            let tokens = sockets.all(is_listener);
+            tokens.into_iter().find_map(|token| sockets.remove(token))
+        };
+        match change {
+            Change::Crash(End::Refusing) => {
+                let belongs_to_server = |role| {
+                    is_listener(role)
+                        || matches!(role, Role::Server { id: server, .. } if server == id)
+                };
+                for token in self.sockets.all(belongs_to_server) {
+                    self.sockets.remove(token);
+                }
+            }
+            Change::Crash(End::Vanished) => {
+                if let Some(listener) = listener(&mut self.sockets) {
+                    self.black_holes[id] = black_hole(listener, self.servers[id])?;
+                }
+            }
+            Change::Recover | Change::Open | Change::Join => {
+                drop(listener(&mut self.sockets));
+                self.black_holes[id].clear();
+                self.sockets
+                    .add(listen_on(self.servers[id])?, Role::Listener(id))?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Accepts connections or processes the received messages on a socket that is ready.
+    fn handle_socket_event(&mut self, token: Token, at_ns: Nanos) -> io::Result<()> {
+        let Some(socket) = self.sockets.get(token) else {
+            return Ok(());
+        };
+        if let Role::Listener(id) = socket.role {
+            return self.sockets.accept(
+                token,
+                Role::Server {
+                    id,
+                    generation: self.backends[id].generation,
+                },
+            );
+        }
+        let is_open = socket.exchange();
+        while let Some(socket) = self.sockets.get(token)
+            && let Some(head) = socket.head()
+        {
+            match socket.role {
+                Role::Server { id, generation } if generation == self.backends[id].generation => {
+                    self.handle_request(token, id, &head, at_ns);
+                }
+                Role::Client {
+                    node,
+                    request: Some(number),
+                } => {
+                    socket.role = Role::Client {
+                        node,
+                        request: None,
+                    };
+                    let outcome = match head.split(' ').nth(1) {
+                        Some("200") => Outcome::Ok,
+                        Some("502") => Outcome::Lost,
+                        Some("503") => Outcome::Refused,
+                        Some("504") => Outcome::TimedOut,
+                        _ => Outcome::Failed,
+                    };
+                    if outcome == Outcome::Ok {
+                        self.idle[node].push(token);
+                    } else {
+                        // An error response has a body, which is not parsed, so the connection
+                        // cannot be reused.
+                        self.sockets.remove(token);
+                    }
+                    self.record_outcome(number, outcome, at_ns);
+                }
+                _ => {}
+            }
+        }
+        if !is_open && let Some(socket) = self.sockets.get(token) {
+            if let Role::Client {
+                request: Some(number),
+                ..
+            } = socket.role
+            {
+                self.record_outcome(number, Outcome::Lost, at_ns);
+            }
+            self.sockets.remove(token);
+        }
+        Ok(())
+    }
+
+    /// Handles a request or a health check that a proxy sent to server `id`.
+    fn handle_request(&mut self, token: Token, id: usize, head: &str, at_ns: Nanos) {
+        let number = head.lines().find_map(|line| {
+            let (name, value) = line.split_once(": ")?;
+            name.eq_ignore_ascii_case("x-lbsim").then_some(value)
+        });
+        if self.last_check.is_none() || id == 0 && number.is_none() {
+            self.last_check = Some(Instant::now());
+        }
+        let request = number.and_then(|number| self.requests.get(number.parse::<usize>().ok()?));
+        let is_measured =
+            request.is_some_and(|request| self.setup.window().contains(&request.at_ns));
+        self.run.served += u64::from(is_measured);
+        let job = request.map_or(Job::Check, |request| Job::Request(request.demand));
+        match self.backends[id].submit(token, job) {
+            Some(status) => self.respond(token, status),
+            None => self.start_queued(id, at_ns),
+        }
+    }
+}
