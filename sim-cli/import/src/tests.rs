@@ -142,11 +142,11 @@ fn concurrency_is_unknown_without_queueing() {
 /// One request in 10,000 may have a wrong timestamp without changing the estimate.
 #[test]
 fn rare_out_of_order_requests_do_not_raise_the_concurrency() {
-    // A server with one slot gets a pair of requests every 10 ms, 1 ms apart. Each takes 2 ms, so
+    // A server with one slot gets a pair of requests every 10 ms, 1 ms apart. Each takes 3 ms, so
     // the second one waits. In the first `reordered` pairs, it appears to finish first.
     let estimate = |reordered: i64| {
         let pair = |i: i64| {
-            let second_end_ms = if i < reordered { 2 } else { 5 };
+            let second_end_ms = if i < reordered { 2 } else { 6 };
             [(0, 3), (1, second_end_ms)].map(|(start_ms, end_ms)| Span {
                 start_ns: (10 * i + start_ms) * 1_000_000,
                 end_ns: (10 * i + end_ms) * 1_000_000,

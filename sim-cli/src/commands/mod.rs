@@ -83,7 +83,7 @@ pub fn run() -> ExitCode {
         Command::Completions(args) => completions::completions(&args),
     };
     #[cfg(feature = "mcp")]
-    let result = result.inspect_err(|failure| lbsim_mcp::record_error(&failure.text));
+    let result = result.inspect_err(mcp::record_failure);
     result.unwrap_or_else(tell)
 }
 
