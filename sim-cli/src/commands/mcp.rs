@@ -16,8 +16,8 @@ pub fn mcp() -> Result<ExitCode, CliError> {
 /// Passes the message of a failed command, without its colors, to the MCP server if one started
 /// this process.
 #[cfg(feature = "mcp")]
-pub fn record_failure(failure: &Failure) {
-    lbsim_mcp::record_error(&anstream::adapter::strip_str(&failure.text).to_string());
+pub fn record_error(error: &CliError) {
+    lbsim_mcp::record_error(&anstream::adapter::strip_str(&error.text).to_string());
 }
 
 /// Fails with a message that says how to get a build with the `mcp` feature.

@@ -83,7 +83,7 @@ pub fn run() -> ExitCode {
         Command::Completions(args) => completions::completions(&args),
     };
     #[cfg(feature = "mcp")]
-    let result = result.inspect_err(mcp::record_failure);
+    let result = result.inspect_err(mcp::record_error);
     result.unwrap_or_else(tell)
 }
 
