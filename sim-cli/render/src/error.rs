@@ -1,9 +1,12 @@
 //! The error that ends a command, and its exit codes.
 
-use std::fmt::Display;
+use std::error::Error;
+use std::fmt::{self, Display};
 use std::io;
 
 use bench_harness::error::StoreError;
+use lbsim_analysis::drill::DrillError;
+use sim_core::config::ConfigError;
 
 /// Exit code for invalid input. The same command will fail again.
 pub const EXIT_BAD_INPUT: u8 = 2;
@@ -11,6 +14,7 @@ pub const EXIT_BAD_INPUT: u8 = 2;
 pub const EXIT_TEMPORARY: u8 = 75;
 
 /// An error that ends a command, ready to print.
+#[derive(Debug)]
 pub struct CliError {
     /// Exit code of the process.
     pub code: u8,
@@ -24,6 +28,31 @@ impl CliError {
         Self {
             code,
             text: format!("error: {error}\n"),
+        }
+    }
+}
+
+impl Display for CliError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text.trim_end())
+    }
+}
+
+impl Error for CliError {}
+
+impl From<DrillError> for CliError {
+    fn from(error: DrillError) -> Self {
+        match error {
+            DrillError::InvalidScenario { test, errors } => {
+                let describe = |error: &ConfigError| format!("{}: {}", error.key, error.problem);
+                let problems: Vec<String> = errors.iter().map(describe).collect();
+                format!("{test}: {}", problems.join("; ")).into()
+            }
+            // A `CliError` from the simulation keeps its message and its exit code.
+            DrillError::Simulation(cause) => match cause.downcast::<Self>() {
+                Ok(error) => *error,
+                Err(other) => Self::new(EXIT_TEMPORARY, &other),
+            },
         }
     }
 }

@@ -14,7 +14,6 @@
     reason = "the caller prints"
 )]
 
-pub mod drill; // what breaks a fleet, and what helps
 pub mod error;
 pub mod format;
 pub mod html;

@@ -1,5 +1,7 @@
 //! `lbsim compare`: prints the best policy in each setting, with confidence intervals.
 
+mod headroom;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -24,8 +26,7 @@ use sim_core::config::{Scenario, TraceConfig};
 use sim_core::document::with_policy;
 use sim_core::report::Results;
 
-use super::drill::Drilled;
-use super::reserve;
+use super::drill::DrillContext;
 use crate::input::Given;
 use crate::simulate::{failed, planned_sweep, simulate};
 use crate::terminal::print;
@@ -177,18 +178,16 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         let executor = Executor::new(args.threads);
         let open = |config: &TraceConfig| given.traces.open(&plan.beside(&config.file), config);
         let task = Task::whole(&plan, &executor, &open);
-        overload_note = reserve::in_overload(&task, &results, by)?;
+        overload_note = headroom::overload_note(&task, &results, by)?;
         if !is_sweep(&given.text) {
-            let (set, threads, earlier) = (&args.set[..], args.threads, EarlierRuns::default());
-            let drilled = Drilled {
+            let context = DrillContext {
                 given,
-                set,
-                threads,
+                threads: args.threads,
                 is_quiet: args.json,
-                earlier,
+                earlier: EarlierRuns::default(),
             };
             for setting in &comparisons[0].settings {
-                sizing_notes.push(reserve::of_servers(&drilled, by, setting)?);
+                sizing_notes.push(headroom::sizing_note(&context, &args.set, by, setting)?);
             }
         }
     }

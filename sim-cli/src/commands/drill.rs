@@ -1,8 +1,11 @@
-//! `lbsim drill`: all accidents on a fleet, and the line of configuration that helps.
+//! `lbsim drill`: simulates failure tests on a fleet and recommends a configuration change.
+//!
+//! This module finds or imports the scenario, runs the simulations that [`lbsim_analysis::drill`]
+//! asks for, and prints the result.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "how long it takes is about real time, results are not"
+    reason = "wall-clock time is only used to estimate the remaining time"
 )]
 
 use std::cell::Cell;
@@ -15,16 +18,19 @@ use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::plan::Plan;
+use lbsim_analysis::drill::{self, ChangedLine, DrillTarget, FleetVersion, Progress, Simulate};
 use lbsim_analysis::scenario::{self, Overrides, has_any, parse_override};
 use lbsim_import::proxy::edit::Configured;
 use lbsim_import::{Files, Imported, Known};
-use lbsim_render::drill::{self, Difference, Drill, Fleet, Simulate, json, summary, text};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::number;
-use lbsim_render::html;
-use serde_json::{Value, json};
-use sim_core::config::{ConfigError, Scenario, TraceConfig};
-use sim_core::document::did_you_mean;
+use lbsim_render::html::{self, DrillPage};
+use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
+use lbsim_render::text::drill as text;
+use lbsim_render::text::drill::cli::{DeploymentReport, SkippedDeployment};
+use lbsim_render::text::drill::regression::RegressionText;
+use serde::Serialize;
+use sim_core::config::{Scenario, TraceConfig};
 use sim_core::report::{Inputs, Results};
 use tempfile::TempDir;
 
@@ -34,37 +40,38 @@ use crate::kubernetes::Cluster;
 use crate::simulate::simulate;
 use crate::terminal::{self, say};
 
-/// Longer work is announced [s].
-const LONG_S: f64 = 60.0;
-/// So many times as long as the runs of all accidents take all that follows, about.
-const LEFT: f64 = 10.0;
-/// Longer files are logs [bytes].
-const SCENARIO_MAX: u64 = 1 << 20;
-/// What an imported scenario and its requests are called.
-const IMPORTED: &str = "what was imported";
-const REQUESTS: &str = "requests.csv";
-/// Most changed lines that are named.
-const UNREAD_MAX: usize = 10;
-/// Heading of options.
-const CLUSTER: &str = "On Kubernetes";
+/// The remaining time is announced if it is longer than this, in seconds.
+const MIN_ANNOUNCED_S: f64 = 60.0;
+/// The rest of a drill takes about this many times as long as its first batch of simulations.
+const REMAINING_TIME_FACTOR: f64 = 10.0;
+/// A file of this size or more is taken for a log, and is not read to look for a scenario.
+const MAX_SCENARIO_BYTES: u64 = 1 << 20;
+/// The name of an imported scenario in messages.
+const IMPORTED_NAME: &str = "what was imported";
+/// The name of the temporary file with the requests of imported logs.
+const TRACE_FILE: &str = "requests.csv";
+/// The heading of the Kubernetes options in `--help`.
+const KUBERNETES_HEADING: &str = "On Kubernetes";
 
+/// The arguments of `lbsim drill`.
 #[derive(clap::Args)]
 pub struct DrillArgs {
-    /// A scenario: a file, one of `lbsim list samples`, or - for standard input; or the logs and the configuration of a fleet, as
-    /// `lbsim import` takes them
+    /// A scenario (a file, a name from `lbsim list samples`, or - for standard input), or the logs
+    /// and proxy configuration files that `lbsim import` accepts
     #[arg(value_name = "FILE", default_value = "quickstart")]
     files: Vec<PathBuf>,
-    /// Replace a value: nodes.count=16, servers.0.capacity=8, policy=random
+    /// Override a value of the scenario: nodes.count=16, servers.0.capacity=8, policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
-    /// Show only what is better or worse than in this scenario, or with this configuration in place of the last one; fail if the
-    /// objective breaks in an accident in which it holds there
+    /// Compare with an older scenario, or with an older version of the last configuration file.
+    /// Shows only the differences, and exits with 1 if a test newly fails or a test in `drill.must`
+    /// fails
     #[arg(long, value_name = "FILE")]
     against: Option<PathBuf>,
-    /// Number of threads; it does not change the results [default: all cores]
+    /// Number of threads; does not affect the results [default: all cores]
     #[arg(long, value_name = "T")]
     threads: Option<usize>,
-    /// File for a report: the results as a page that a browser shows without lbsim
+    /// Also write the results to a self-contained HTML report
     #[arg(long, value_name = "FILE", conflicts_with = "against")]
     html: Option<PathBuf>,
     /// Print one JSON object and nothing else
@@ -72,507 +79,447 @@ pub struct DrillArgs {
     json: bool,
     #[command(flatten, next_help_heading = "Of logs and configurations")]
     reading: Reading,
-    /// A Deployment, as kubectl and Prometheus know it; without a name all of the namespace, the worst first
-    #[arg(long, value_name = "DEPLOYMENT", requires = "prometheus", conflicts_with_all = ["files", "backend"])]
-    #[arg(num_args = 0..=1, default_missing_value = "", help_heading = CLUSTER)]
+    /// Import this Deployment through kubectl and Prometheus. Without a name, drill every
+    /// Deployment of the namespace and list the worst first
+    #[arg(long, value_name = "DEPLOYMENT", requires = "prometheus")]
+    #[arg(conflicts_with_all = ["files", "backend"], help_heading = KUBERNETES_HEADING)]
+    #[arg(num_args = 0..=1, default_missing_value = "")]
     cluster: Option<String>,
-    /// Where Prometheus answers: http://localhost:9090
-    #[arg(long, value_name = "URL", requires = "cluster", help_heading = CLUSTER)]
+    /// The URL of Prometheus, such as http://localhost:9090
+    #[arg(long, value_name = "URL", requires = "cluster")]
+    #[arg(help_heading = KUBERNETES_HEADING)]
     prometheus: Option<String>,
-    /// The namespace [default: that of kubectl's context]
-    #[arg(long, short, value_name = "NAME", requires = "cluster", help_heading = CLUSTER)]
+    /// The namespace [default: the namespace of kubectl's current context]
+    #[arg(long, short, value_name = "NAME", requires = "cluster")]
+    #[arg(help_heading = KUBERNETES_HEADING)]
     namespace: Option<String>,
 }
 
-/// What a fleet has beside its scenario if that was imported for the drill.
-#[derive(Default)]
-struct Source {
-    file: Option<Configured>,
-    imported: Imported,
-    /// What was read, and what is to be checked.
-    notes: String,
-    /// It has the requests of the logs.
-    _folder: Option<TempDir>,
+/// What the command prints, and whether it then exits with a failure.
+struct Outcome {
+    output: String,
+    has_failed: bool,
 }
 
-impl Source {
-    /// An answer with the notes.
-    fn noted(&self, answer: String, is_json: bool) -> String {
-        if !is_json || self.notes.is_empty() {
-            return answer + &self.notes;
+/// Runs `lbsim drill`. Exits with 1 if a required test fails, or if `--against` finds a regression.
+pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
+    args.html.as_deref().map_or(Ok(()), html::check)?;
+    let outcome = match args.cluster.as_deref().zip(args.prometheus.as_deref()) {
+        Some(("", prometheus)) => drill_namespace(args, prometheus)?,
+        Some((name, prometheus)) => {
+            let cluster = Cluster::new(args.namespace.as_deref(), prometheus)?;
+            let fleet = import_deployment(args, &cluster, name)?
+                .map_err(|problem| format!("--cluster {name}: {problem}"))?;
+            drill_or_compare(args, &fleet)?
         }
-        let mut answer: Value = answer.parse().expect("it is JSON");
-        answer["notes"] = self.notes.as_str().into();
-        format!("{answer}\n")
+        None => match args.against.as_deref() {
+            Some(old_config) if !is_scenario(old_config) => compare_configs(args, old_config)?,
+            _ => drill_or_compare(args, &load_files(args)?)?,
+        },
+    };
+    terminal::write(&outcome.output).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
+    Ok(ExitCode::from(u8::from(outcome.has_failed)))
+}
+
+/// Compares `fleet` with the scenario that `--against` names, or drills it if there is none.
+fn drill_or_compare(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliError> {
+    match &args.against {
+        Some(path) => {
+            let old = LoadedFleet::from_scenario(args, Given::find(path, &[SCENARIOS])?);
+            compare_fleets(args, &old, fleet, &[])
+        }
+        None => drill_fleet(args, fleet),
     }
 }
 
-/// A scenario and how its runs are made.
-pub struct Drilled<'a> {
-    pub given: Given,
-    pub set: &'a Overrides,
-    pub threads: Option<usize>,
-    pub is_quiet: bool,
-    pub earlier: EarlierRuns,
+/// Runs a complete drill of one fleet.
+fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliError> {
+    let context = &fleet.context;
+    context.with_timed_target(&args.set, |target| {
+        context.validate_required_tests(target)?;
+        let report = drill::run(target, &|event| context.show_progress("", &event))?;
+        let failing_required = report.failing_required_tests(target);
+        if let Some(path) = &args.html {
+            let page = DrillPage {
+                report: &report,
+                builder: &target.builder,
+                scenario_toml: &context.given.text,
+                config_file: fleet.config_file(),
+            };
+            page.write(path, &|scenario| context.given.film(scenario, args.threads))?;
+        }
+        let output = if args.json {
+            json_line(&DrillJson::new(&report, fleet.config_file(), fleet.notes()))
+        } else {
+            text::report(&report, fleet.config_file())
+                + &text::cli::footer(&failing_required, args.html.as_deref())
+                + &prove_hint(fleet, target).unwrap_or_default()
+                + fleet.notes().unwrap_or_default()
+        };
+        Ok(Outcome {
+            output,
+            has_failed: !failing_required.is_empty(),
+        })
+    })
 }
 
-pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
-    args.html.as_deref().map_or(Ok(()), html::check)?;
-    let drilled = |given| Drilled {
-        given,
-        set: &args.set,
-        threads: args.threads,
-        is_quiet: args.json,
-        earlier: EarlierRuns::default(),
-    };
-    let (text, fails) = match args.cluster.as_deref().zip(args.prometheus.as_deref()) {
-        Some(("", _)) if args.html.is_some() || args.against.is_some() => {
-            return Err(
-                "--html and --against are for one Deployment: --cluster NAME"
-                    .to_owned()
-                    .into(),
-            );
-        }
-        Some(("", prometheus)) => (
-            all(
-                args,
-                &Cluster::new(args.namespace.as_deref(), prometheus)?,
-                &drilled,
-            )?,
-            false,
-        ),
-        None if let Some(old) = args.against.as_deref().filter(|old| !is_scenario(old)) => {
-            let [(old, before, kept), (new, after, source)] = changed(args, old)?;
-            let unread = unread([&kept, &source]);
-            let (text, fails) = drilled(after).against(&drilled(before), [old, new], &unread)?;
-            (source.noted(text, args.json), fails)
-        }
-        named => {
-            let (given, source) = match named {
-                Some((name, prometheus)) => {
-                    let cluster = Cluster::new(args.namespace.as_deref(), prometheus)?;
-                    let found = deployment(args, &cluster, name)?;
-                    found.map_err(|problem| format!("--cluster {name}: {problem}"))?
-                }
-                None => opened(args)?,
-            };
-            let new = drilled(given);
-            let (text, fails) = match &args.against {
-                None => new.with_fleet(|fleet| new.drill(fleet, args.html.as_deref(), &source))?,
-                Some(old) => {
-                    let old = drilled(Given::find(old, &[SCENARIOS])?);
-                    new.against(&old, [old.name(), new.name()], "")?
-                }
-            };
-            (source.noted(text, args.json), fails)
-        }
-    };
-    terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
-    Ok(ExitCode::from(u8::from(fails)))
+/// Suggests `lbsim prove` if it can run the fleet's proxy with the user's files.
+fn prove_hint(fleet: &LoadedFleet, target: &DrillTarget<'_>) -> Option<String> {
+    // Standard input cannot be read again, and the user has no file for an Ingress controller.
+    let is_stdin = fleet.context.given.file == Path::new("-");
+    let is_in_cluster = target.builder.base.servers[0].pre_stop_ns.is_some();
+    if is_stdin || is_in_cluster {
+        return None;
+    }
+    let proxy = lbsim_prove::system(target.builder.system)?;
+    let config_file = fleet.config_file().map_or(proxy.file, |file| &file.name);
+    let scenario = fleet.import.is_none().then_some(fleet.name.as_str());
+    Some(text::cli::prove_hint(scenario, config_file, proxy.title))
 }
 
-/// The inner error: why nothing can be said of this one.
-fn deployment(
+/// Compares two fleets. `--set` applies only to the new one.
+fn compare_fleets(
+    args: &DrillArgs,
+    old: &LoadedFleet,
+    new: &LoadedFleet,
+    unsimulated_lines: &[ChangedLine],
+) -> Result<Outcome, CliError> {
+    let (report, assumptions) = old.context.with_target(&[], |old_target| {
+        new.context.with_target(&args.set, |new_target| {
+            new.context.validate_required_tests(new_target)?;
+            let report = drill::check_regressions(old_target, new_target)?;
+            Ok((report, drill::assumptions(&new_target.builder)))
+        })
+    })?;
+    let comparison = RegressionText {
+        report: &report,
+        old_name: &old.name,
+        new_name: &text::regression::name_with_overrides(&new.name, &args.set),
+        unsimulated_lines,
+        assumptions: &assumptions,
+    };
+    let output = if args.json {
+        json_line(&RegressionJson::new(&comparison, new.notes()))
+    } else {
+        comparison.full() + new.notes().unwrap_or_default()
+    };
+    Ok(Outcome {
+        output,
+        has_failed: report.is_blocked(),
+    })
+}
+
+/// Imports the files twice, once with `old_config` in place of the last configuration file, and
+/// compares the two fleets.
+fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliError> {
+    let old_name = old_config.display().to_string();
+    let new_files = if find_scenario_file(&args.files).is_some() {
+        Files::default()
+    } else {
+        import::opened(&args.files)?
+    };
+    let Some((new_name, _)) = new_files.texts.last().cloned() else {
+        return Err(CliError::from(format!(
+            "--against {old_name} is no scenario, and the other files have no configuration: \
+             compare two whole configurations or two scenarios"
+        )));
+    };
+    let mut old_paths = args.files.clone();
+    old_paths.retain(|path| path.display().to_string() != new_name);
+    old_paths.push(old_config.to_owned());
+    let old_files = import::opened(&old_paths)?;
+    if old_files.texts.len() < new_files.texts.len() {
+        return Err(format!("--against {old_name} is no configuration that lbsim knows").into());
+    }
+
+    let (old_given, old_import) = Import::new(old_files, &args.reading.known())?;
+    let known = args.reading.known().after(&old_import.imported);
+    let (new_given, new_import) = Import::new(new_files, &known)?;
+    let unsimulated_lines = match old_import.version().zip(new_import.version()) {
+        Some((old, new)) => drill::unsimulated_lines(old, new),
+        None => Vec::new(),
+    };
+    let old = LoadedFleet::new(args, old_name, old_given, Some(old_import));
+    let new = LoadedFleet::new(args, new_name, new_given, Some(new_import));
+    compare_fleets(args, &old, &new, &unsimulated_lines)
+}
+
+/// Finds the worst test and its fix for each Deployment of the namespace, and lists the worst first.
+fn drill_namespace(args: &DrillArgs, prometheus: &str) -> Result<Outcome, CliError> {
+    if args.html.is_some() || args.against.is_some() {
+        let problem = "--html and --against are for one Deployment: --cluster NAME";
+        return Err(problem.to_owned().into());
+    }
+    let cluster = Cluster::new(args.namespace.as_deref(), prometheus)?;
+    let (mut drilled, mut skipped) = (Vec::new(), Vec::new());
+    for name in &cluster.deployments {
+        match import_deployment(args, &cluster, name)? {
+            Ok(fleet) => {
+                let (context, prefix) = (&fleet.context, format!("{name}: "));
+                let on_progress = |event: Progress<'_>| context.show_progress(&prefix, &event);
+                let report = context.with_timed_target(&args.set, |target| {
+                    Ok(drill::recommend(target, &on_progress)?)
+                })?;
+                drilled.push(DeploymentReport { name, report });
+            }
+            Err(reason) => skipped.push(SkippedDeployment { name, reason }),
+        }
+    }
+    drilled.sort_by(|a, b| a.report.by_severity(&b.report));
+    let output = if args.json {
+        json_line(&NamespaceJson::new(&drilled, &skipped))
+    } else {
+        text::cli::namespace(&drilled, &skipped)
+    };
+    Ok(Outcome {
+        output,
+        has_failed: false,
+    })
+}
+
+fn json_line(document: &impl Serialize) -> String {
+    serde_json::to_string(document).expect("the document has only string keys") + "\n"
+}
+
+/// Imports one Deployment. The outer error affects the whole cluster, such as an unreachable
+/// Prometheus. The inner error only affects this Deployment.
+fn import_deployment(
     args: &DrillArgs,
     cluster: &Cluster<'_>,
     name: &str,
-) -> Result<Result<(Given, Source), String>, String> {
+) -> Result<Result<LoadedFleet, String>, String> {
     let known = Known {
         backend: Some(name.to_owned()),
         ..args.reading.known()
     };
-    Ok(cluster
-        .files(name)?
-        .and_then(|files| imported(files, &known)))
+    let files = cluster.files(name)?;
+    Ok(files.and_then(|files| LoadedFleet::from_import(args, files, &known)))
 }
 
-/// What hurts each Deployment most, and what helps; the worst first.
-fn all<'a>(
-    args: &DrillArgs,
-    cluster: &Cluster<'_>,
-    drilled: &dyn Fn(Given) -> Drilled<'a>,
-) -> Result<String, CliError> {
-    let (mut found, mut left_out) = (Vec::new(), Vec::new());
-    for name in &cluster.deployments {
-        match deployment(args, cluster, name)? {
-            Ok((given, _)) => {
-                let drilled = drilled(given);
-                let told = |text: &str| drilled.tell(&format!("{name}: {text}"));
-                let drill = drilled.with_fleet(|fleet| {
-                    let guesses = drill::guesses(fleet)
-                        .into_iter()
-                        .map(|own| (own, Vec::new()));
-                    Ok(Drill {
-                        guesses: guesses.collect(),
-                        ..drill::advice(fleet, &told)?
-                    })
-                })?;
-                found.push((name, drill));
-            }
-            Err(problem) => left_out.push((name, problem)),
-        }
-    }
-    let harm = |drill: &Drill| {
-        drill
-            .hurting()
-            .next()
-            .map(|row| drill.objective.harm(&row.points[0]))
-    };
-    found.sort_by(|(_, a), (_, b)| harm(b).unwrap_or(-1.0).total_cmp(&harm(a).unwrap_or(-1.0)));
-    if args.json {
-        let found = found
-            .iter()
-            .map(|(name, own)| json!({ "name": name, "drill": json::json(own) }));
-        let left_out = left_out
-            .iter()
-            .map(|(name, why)| json!({ "name": name, "why": why }));
-        let [found, left_out]: [Vec<_>; 2] = [found.collect(), left_out.collect()];
-        return Ok(format!(
-            "{}\n",
-            json!({ "deployments": found, "left_out": left_out })
-        ));
-    }
-    let found = found.iter().map(|(name, drill)| {
-        let guessed = text::careful(drill.guesses.iter().map(|(guess, _)| guess));
-        (*name, summary::accident(drill) + &guessed)
-    });
-    let left_out = left_out
-        .into_iter()
-        .map(|(name, why)| (name, format!("Left out: {why}.")));
-    let all = found
-        .chain(left_out)
-        .map(|(name, text)| format!("{name}\n  {}\n\n", text.trim_end().replace('\n', "\n  ")));
-    Ok(all.collect::<String>() + "`--cluster NAME` shows all accidents of one, and its reserve\n")
-}
-
-fn opened(args: &DrillArgs) -> Result<(Given, Source), String> {
+/// Loads the files on the command line: either one scenario, or logs and configuration files.
+fn load_files(args: &DrillArgs) -> Result<LoadedFleet, String> {
     let known = args.reading.known();
-    match &args.files[..] {
-        [file] if is_scenario(file) => {
-            let has_load = known.slots.is_some() || known.rate.is_some();
-            if has_load || known.backend.is_some() || !known.fields.is_empty() {
-                let problem =
-                    "--slots, --rate, --backend and --field are for logs and configurations";
-                return Err(format!("{problem}: in a scenario, --set replaces a value"));
-            }
-            Ok((Given::find(file, &[SCENARIOS, SWEEPS])?, Source::default()))
+    if let [file] = &args.files[..]
+        && is_scenario(file)
+    {
+        let has_load = known.slots.is_some() || known.rate.is_some();
+        if has_load || known.backend.is_some() || !known.fields.is_empty() {
+            let problem = "--slots, --rate, --backend and --field are for logs and configurations";
+            return Err(format!("{problem}: in a scenario, --set replaces a value"));
         }
-        files => {
-            if let Some(file) = files
-                .iter()
-                .find(|file| file.is_file() && is_scenario(file))
-            {
-                let help = "drill it alone, or the logs and the configuration without it";
-                return Err(format!("{} is a scenario: {help}", file.display()));
-            }
-            imported(import::opened(files)?, &known)
+        let given = Given::find(file, &[SCENARIOS, SWEEPS])?;
+        return Ok(LoadedFleet::from_scenario(args, given));
+    }
+    if let Some(file) = find_scenario_file(&args.files) {
+        let hint = "drill it alone, or the logs and the configuration without it";
+        return Err(format!("{} is a scenario: {hint}", file.display()));
+    }
+    LoadedFleet::from_import(args, import::opened(&args.files)?, &known)
+}
+
+/// Returns the first of `paths` that is a regular file with a scenario.
+fn find_scenario_file(paths: &[PathBuf]) -> Option<&PathBuf> {
+    paths
+        .iter()
+        .find(|path| path.is_file() && is_scenario(path))
+}
+
+/// Returns whether `path` is a scenario, as opposed to a log or a proxy configuration.
+///
+/// Anything but a regular file counts as a scenario: it may be the name of a sample, or a pipe,
+/// which cannot be inspected without consuming it.
+fn is_scenario(path: &Path) -> bool {
+    if !path.is_file() {
+        return true;
+    }
+    let text = match fs::metadata(path) {
+        Ok(metadata) if metadata.len() < MAX_SCENARIO_BYTES => {
+            fs::read_to_string(path).unwrap_or_default()
+        }
+        _ => String::new(),
+    };
+    // Traefik's configuration can be TOML too. It has an `http` table.
+    let is_toml = path.extension().is_some_and(|suffix| suffix == "toml");
+    is_toml && !has_any(&text, &["http"]) || has_any(&text, &["servers"])
+}
+
+/// A fleet from the command line, ready to be drilled.
+struct LoadedFleet {
+    /// The name of the fleet in messages.
+    name: String,
+    context: DrillContext,
+    /// `None` if the user gave a scenario.
+    import: Option<Import>,
+}
+
+impl LoadedFleet {
+    fn new(args: &DrillArgs, name: String, given: Given, import: Option<Import>) -> Self {
+        let context = DrillContext {
+            given,
+            threads: args.threads,
+            is_quiet: args.json,
+            earlier: EarlierRuns::default(),
+        };
+        Self {
+            name,
+            context,
+            import,
         }
     }
-}
 
-/// The fleet with the configuration `old` in place of its last one, and as it is; each with the name of that file.
-fn changed(args: &DrillArgs, old: &Path) -> Result<[(String, Given, Source); 2], String> {
-    let name = |file: &Path| file.display().to_string();
-    let is_imported = !args
-        .files
-        .iter()
-        .any(|file| is_scenario(file) && file.is_file());
-    let files = if is_imported {
-        import::opened(&args.files)?
-    } else {
-        Files::default()
-    };
-    let Some((new, _)) = files.texts.last().cloned() else {
-        let help = "compare two whole configurations or two scenarios";
-        let old = old.display();
-        return Err(format!(
-            "--against {old} is no scenario, and the other files have no configuration: {help}"
-        ));
-    };
-    let others = args.files.iter().filter(|file| name(file) != new).cloned();
-    let before = import::opened(&others.chain([old.to_owned()]).collect::<Vec<_>>())?;
-    if before.texts.len() < files.texts.len() {
-        return Err(format!(
-            "--against {} is no configuration that lbsim knows",
-            old.display()
-        ));
+    fn from_scenario(args: &DrillArgs, given: Given) -> Self {
+        let name = if given.file == Path::new("-") {
+            "standard input".to_owned()
+        } else {
+            scenario::name(&given.file)
+        };
+        Self::new(args, name, given, None)
     }
-    let (before, kept) = imported(before, &args.reading.known())?;
-    let (after, source) = imported(files, &args.reading.known().after(&kept.imported))?;
-    Ok([(name(old), before, kept), (new, after, source)])
-}
 
-/// Lists the changed lines that have no effect on the simulation, by number and directive name.
-/// Their values are never printed: these are the lines that hold passwords and tokens.
-fn unread([old, new]: [&Source; 2]) -> String {
-    let (Some(before), Some(after)) = (&old.file, &new.file) else {
-        return String::new();
-    };
-    let is_same = old.imported.settings == new.imported.settings;
-    let changed = [(after, before), (before, after)]
-        .into_iter()
-        .flat_map(|(file, other)| {
-            let numbers = file.lines_not_in(other).into_iter();
-            numbers
-                .filter(move |number| is_same || file.ignores(*number))
-                .map(|number| {
-                    let name = file.directive_name(number).map(|name| format!(": {name}"));
-                    format!(
-                        "  line {number} of {}{}\n",
-                        file.name,
-                        name.unwrap_or_default()
-                    )
-                })
-        });
-    let changed: Vec<String> = changed.take(UNREAD_MAX + 1).collect();
-    if changed.is_empty() {
-        return String::new();
+    fn from_import(args: &DrillArgs, files: Files, known: &Known) -> Result<Self, String> {
+        let (given, import) = Import::new(files, known)?;
+        Ok(Self::new(args, IMPORTED_NAME.into(), given, Some(import)))
     }
-    let more = if changed.len() > UNREAD_MAX {
-        "  and more\n"
-    } else {
-        ""
-    };
-    let lines = changed[..changed.len().min(UNREAD_MAX)].concat();
-    format!(
-        "lbsim does not simulate these changed lines. Review them yourself; values are not shown:\n\
-         {lines}{more}"
-    )
+
+    fn config_file(&self) -> Option<&Configured> {
+        self.import.as_ref()?.config_file.as_ref()
+    }
+
+    fn notes(&self) -> Option<&str> {
+        Some(&self.import.as_ref()?.notes)
+    }
 }
 
-/// Whether a file is neither a log nor a configuration. A pipe cannot be read twice, and what is no file may be a sample.
-fn is_scenario(file: &Path) -> bool {
-    let is_short = fs::metadata(file).is_ok_and(|own| own.is_file() && own.len() < SCENARIO_MAX);
-    let text = is_short
-        .then(|| fs::read_to_string(file).ok())
-        .flatten()
-        .unwrap_or_default();
-    // Traefik's files may be TOML too.
-    let is_toml = file.extension().is_some_and(|end| end == "toml") && !has_any(&text, &["http"]);
-    !file.is_file() || is_toml || has_any(&text, &["servers"])
+/// What an import yields besides the scenario.
+struct Import {
+    imported: Imported,
+    /// The proxy configuration that recommendations edit. `None` unless there is exactly one.
+    config_file: Option<Configured>,
+    /// What was read and what the user should check, ready to print.
+    notes: String,
+    /// Holds the requests of the logs, and deletes them when it is dropped.
+    _trace_dir: TempDir,
 }
 
-/// The scenario of files, which leaves none behind.
-fn imported(mut files: Files, known: &Known) -> Result<(Given, Source), String> {
-    let folder = tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
-    let mut texts = std::mem::take(&mut files.texts);
-    let imported = files.import(
-        known,
-        Some(&mut |requests| {
-            import::write(requests, &folder.path().join(REQUESTS)).map(|()| REQUESTS.to_owned())
-        }),
-    )?;
-    let name = imported
-        .settings
-        .get("name")
-        .and_then(toml::Value::as_str)
-        .unwrap_or_default();
-    // Lines for a chain are of several files.
-    let only = texts.pop().filter(|_| texts.is_empty());
-    let file = only.and_then(|(file, text)| Configured::new(file, &text, name));
-    let open = imported.open.iter().map(|line| format!("to check: {line}"));
-    let notes = imported
-        .found
-        .iter()
-        .map(ToString::to_string)
-        .chain(open)
-        .map(|line| format!("  {line}\n"));
-    let notes = format!("\nread from your files\n{}", notes.collect::<String>());
-    let (text, traces) = (imported.scenario(), lbsim_analysis::traces());
-    let given = Given {
-        file: folder.path().join(IMPORTED),
-        text,
-        traces,
-    };
-    Ok((
-        given,
-        Source {
-            file,
+impl Import {
+    /// Imports `files` without leaving anything on disk, and returns the scenario with the import.
+    fn new(mut files: Files, known: &Known) -> Result<(Given, Self), String> {
+        let trace_dir =
+            tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
+        let mut config_texts = std::mem::take(&mut files.texts);
+        let imported = files.import(
+            known,
+            Some(&mut |requests| {
+                import::write(requests, &trace_dir.path().join(TRACE_FILE))?;
+                Ok(TRACE_FILE.to_owned())
+            }),
+        )?;
+        let fleet_name = imported.settings.get("name").and_then(toml::Value::as_str);
+        // With several configurations, the directives of one change can belong in different files.
+        let only_config = config_texts.pop().filter(|_| config_texts.is_empty());
+        let config_file = only_config
+            .and_then(|(name, text)| Configured::new(name, &text, fleet_name.unwrap_or_default()));
+        let given = Given {
+            file: trace_dir.path().join(IMPORTED_NAME),
+            text: imported.scenario(),
+            traces: lbsim_analysis::traces(),
+        };
+        let import = Self {
+            notes: text::cli::import_notes(&imported),
             imported,
-            notes,
-            _folder: Some(folder),
-        },
-    ))
-}
-
-impl Drilled<'_> {
-    fn name(&self) -> String {
-        match &self.given.file {
-            file if file == Path::new("-") => "standard input".to_owned(),
-            file if file.ends_with(IMPORTED) => IMPORTED.to_owned(),
-            file => scenario::name(file),
-        }
+            config_file,
+            _trace_dir: trace_dir,
+        };
+        Ok((given, import))
     }
 
-    pub fn plan(&self, scenarios: Vec<(String, Scenario)>) -> Result<Plan, CliError> {
+    fn version(&self) -> Option<FleetVersion<'_>> {
+        Some(FleetVersion {
+            file: self.config_file.as_ref()?,
+            settings: &self.imported.settings,
+        })
+    }
+}
+
+/// A scenario, and the means to simulate the scenarios that a drill derives from it.
+pub struct DrillContext {
+    /// The user's scenario.
+    pub given: Given,
+    /// The number of threads. `None` uses all cores.
+    pub threads: Option<usize>,
+    /// Whether progress messages are suppressed.
+    pub is_quiet: bool,
+    /// The finished runs, which are reused when the drill asks for a scenario again.
+    pub earlier: EarlierRuns,
+}
+
+impl DrillContext {
+    /// Reads the scenario with `overrides` and passes it to `work`.
+    pub fn with_target<T>(
+        &self,
+        overrides: &Overrides,
+        work: impl FnOnce(&DrillTarget<'_>) -> Result<T, CliError>,
+    ) -> Result<T, CliError> {
+        self.with_simulator(overrides, &|scenarios| Ok(self.simulate(scenarios)?), work)
+    }
+
+    /// Works like [`Self::with_target`], and also estimates the remaining time after the first
+    /// batch of simulations.
+    fn with_timed_target<T>(
+        &self,
+        overrides: &Overrides,
+        work: impl FnOnce(&DrillTarget<'_>) -> Result<T, CliError>,
+    ) -> Result<T, CliError> {
+        let is_first_batch = Cell::new(true);
+        let simulate: &Simulate<'_> = &|scenarios| {
+            let start = Instant::now();
+            let results = self.simulate(scenarios)?;
+            let remaining_s = REMAINING_TIME_FACTOR * start.elapsed().as_secs_f64();
+            if is_first_batch.replace(false) && !self.is_quiet && remaining_s > MIN_ANNOUNCED_S {
+                let remaining = number::span(remaining_s);
+                say(format_args!("this takes about {remaining} more"));
+            }
+            Ok(results)
+        };
+        self.with_simulator(overrides, simulate, work)
+    }
+
+    fn with_simulator<T>(
+        &self,
+        overrides: &Overrides,
+        simulate: &Simulate<'_>,
+        work: impl FnOnce(&DrillTarget<'_>) -> Result<T, CliError>,
+    ) -> Result<T, CliError> {
+        let read = |overrides: &Overrides| self.given.read(overrides).map(|(scenario, _)| scenario);
+        let target = DrillTarget::new(&self.given.text, overrides, &read, simulate);
+        work(&target.map_err(|errors| self.given.wrong(&errors))?)
+    }
+
+    fn simulate(&self, scenarios: Vec<(String, Scenario)>) -> Result<Results, CliError> {
         let inputs = Inputs {
             scenario: self.given.text.clone(),
             ..Inputs::default()
         };
-        let plan = Plan::of_scenarios("accident", scenarios, inputs, &self.given.file);
-        plan.map_err(|errors| self.given.wrong(&errors))
-    }
-
-    pub fn simulate(&self, plan: &Plan) -> Result<Results, CliError> {
+        let plan = Plan::of_scenarios("accident", scenarios, inputs, &self.given.file)
+            .map_err(|errors| self.given.wrong(&errors))?;
         let executor = Executor::new(self.threads);
-        let traces = |config: &TraceConfig| self.given.trace(config);
-        let whole = Task::whole(plan, &executor, &traces);
+        let open_trace = |config: &TraceConfig| self.given.trace(config);
         let task = Task {
             earlier: Some(&self.earlier),
-            ..whole
+            ..Task::whole(&plan, &executor, &open_trace)
         };
-        Ok(simulate(&task, self.is_quiet)?.results(plan))
+        Ok(simulate(&task, self.is_quiet)?.results(&plan))
     }
 
-    fn tell(&self, text: &str) {
+    /// Prints `event` to standard error, after `prefix`.
+    pub fn show_progress(&self, prefix: &str, event: &Progress<'_>) {
         if !self.is_quiet {
-            say(text);
+            say(format_args!("{prefix}{}", text::cli::progress(event)));
         }
     }
 
-    /// What `work` makes of the fleet.
-    fn with_fleet<T>(
-        &self,
-        work: impl FnOnce(&Fleet<'_>) -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
-        let read = |set: &Overrides| self.given.read(set).map(|(scenario, _)| scenario);
-        let is_first = Cell::new(true);
-        let simulate: &Simulate<'_> = &|scenarios| {
-            let begin = Instant::now();
-            let results = self.simulate(&self.plan(scenarios)?)?;
-            let left_s = LEFT * begin.elapsed().as_secs_f64();
-            if is_first.replace(false) && !self.is_quiet && left_s > LONG_S {
-                say(format_args!(
-                    "this takes about {} more",
-                    number::span(left_s)
-                ));
-            }
-            Ok(results)
-        };
-        let fleet = Fleet::new(&self.given.text, self.set, &read, simulate);
-        work(&fleet.map_err(|errors| self.given.wrong(&errors))?)
-    }
-
-    /// The answer, and whether an accident that must do no harm does.
-    fn drill(
-        &self,
-        fleet: &Fleet<'_>,
-        html: Option<&Path>,
-        source: &Source,
-    ) -> Result<(String, bool), CliError> {
-        let must = self.must(fleet)?;
-        let told = |text: &str| self.tell(text);
-        let drill = Drill {
-            file: source.file.clone(),
-            ..drill::drill(fleet, &told)?
-        };
-        let failed = drill
-            .broken(0)
-            .into_iter()
-            .filter(|row| must.contains(row))
-            .collect::<Vec<_>>();
-        if let Some(html) = html {
-            let film = |scenario: &Scenario| self.given.film(scenario, self.threads);
-            html::write_drill(html, &drill, fleet, &self.given.text, &film)?;
-        }
-        let text = if self.is_quiet {
-            format!("{}\n", json::json(&drill))
-        } else {
-            // A pipe is read only once.
-            let is_file = self.given.file != Path::new("-");
-            // The controller of an Ingress has no file of the user.
-            let has_file = fleet.scenario.servers[0].pre_stop_ns.is_none();
-            let system = lbsim_prove::system(fleet.system).filter(|_| is_file && has_file);
-            let proof = system.map(|system| {
-                let file = source.file.as_ref().map_or(system.file, |file| &file.name);
-                let (first, scenario) = match &*source.notes {
-                    "" => ("", self.name()),
-                    _ => (
-                        "after `lbsim import ... > fleet.toml`, ",
-                        "fleet.toml".to_owned(),
-                    ),
-                };
-                let title = system.title;
-                format!("{first}`lbsim prove {scenario} {file}` tries it on your own {title}\n")
-            });
-            text::text(&drill) + &end(&drill, &failed, html) + &proof.unwrap_or_default()
-        };
-        Ok((text, !failed.is_empty()))
-    }
-
-    /// Numbers of the accidents that `[drill]` names.
-    fn must(&self, fleet: &Fleet<'_>) -> Result<Vec<usize>, CliError> {
-        let names = fleet
-            .accidents
-            .iter()
-            .map(|accident| accident.name.as_str());
-        let names: Vec<&str> = names.collect();
-        let number = |name: &String| {
-            let found = names.iter().position(|known| known == name);
-            found.ok_or_else(|| {
-                let error =
-                    ConfigError::new("drill.must", format!("there is no accident `{name}` here"));
-                let fix = did_you_mean(name, &names);
-                self.given.wrong(&[ConfigError {
-                    fix,
-                    ..error.allowed(names.join("; "))
-                }])
-            })
-        };
-        fleet.scenario.drill.must.iter().map(number).collect()
-    }
-
-    /// What differs from an old scenario, and whether the objective breaks where it did not.
-    fn against(
-        &self,
-        old: &Self,
-        [old_name, name]: [String; 2],
-        unread: &str,
-    ) -> Result<(String, bool), CliError> {
-        let set = self.set;
-        let read = [old, self].map(|own| move |set: &Overrides| Ok(own.given.read(set)?.0));
-        let simulate = [old, self].map(|own| move |scenarios| own.simulate(&own.plan(scenarios)?));
-        let before = Fleet::new(&old.given.text, &[], &read[0], &simulate[0]);
-        let before = before.map_err(|errors| old.given.wrong(&errors))?;
-        let after = Fleet::new(&self.given.text, set, &read[1], &simulate[1]);
-        let after = after.map_err(|errors| self.given.wrong(&errors))?;
-        self.must(&after)?;
-        let (objective, differences) = drill::against([&before, &after])?;
-        let fails = differences.iter().any(Difference::fails);
-        let set: Vec<String> = set
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect();
-        let with = if set.is_empty() { "" } else { " with " };
-        let names = [old_name, name + with + &set.join(", ")];
-        let table = unread.to_owned() + &text::differences(&names, &objective, &differences);
-        let careful = text::careful(drill::guesses(&after).iter());
-        let text = if self.is_quiet {
-            let mut answer = json::differences(&objective, &differences);
-            let sentences = table.split("\n\n").next().unwrap_or_default();
-            answer["text"] = format!("{}\n{careful}", sentences.trim_end()).into();
-            format!("{answer}\n")
-        } else {
-            table + &careful
-        };
-        Ok((text, fails))
-    }
-}
-
-fn end(drill: &Drill, failed: &[usize], html: Option<&Path>) -> String {
-    let names = failed
-        .iter()
-        .map(|row| drill.rows[*row].accident.name.as_str());
-    let names = names.collect::<Vec<_>>().join("; ");
-    let failed = if names.is_empty() {
-        String::new()
-    } else {
-        format!("\nFAIL  must do no harm: {names}\n")
-    };
-    match html {
-        Some(html) => format!("{failed}\nthe report is in {}\n", html.display()),
-        None => format!(
-            "{failed}\nadd --html FILE for a report to send, with a film of each accident that hurts\n"
-        ),
+    fn validate_required_tests(&self, target: &DrillTarget<'_>) -> Result<(), CliError> {
+        let validated = target.validate_required_tests();
+        validated.map_err(|errors| self.given.wrong(&errors))
     }
 }

@@ -9,7 +9,6 @@ mod list;
 mod mcp;
 mod new;
 mod prove;
-mod reserve;
 mod run;
 mod sweep;
 mod ui;

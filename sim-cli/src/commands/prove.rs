@@ -13,21 +13,24 @@ use bench_harness::execute::Progress;
 use bench_harness::files::{self, SCENARIOS, cannot_read};
 use bench_harness::simulate::EarlierRuns;
 use comfy_table::{LineStyle, Table, TableStyle};
+use lbsim_analysis::drill::{
+    self, Change, DrillReport, DrillTarget, Placeholder, TestResult, p99_ms,
+};
 use lbsim_analysis::scenario::{Overrides, name, parse_override};
 use lbsim_import::proxy::{self, chosen};
 use lbsim_prove::{File, Line, Program, Proof, Run, System, Trial, is_possible, system, version};
-use lbsim_render::drill::{
-    self, Change, Drill, Fleet, Placeholder, Row, Simulate, ms, p99_ms, share,
-};
 use lbsim_render::error::CliError;
+use lbsim_render::text::drill::changes::short_name;
+use lbsim_render::text::drill::format::{millis, percent};
+use lbsim_render::text::drill::steps::labeled_steps;
 use sim_core::config::{Accident, Scenario};
 use sim_core::document::nearest;
 use sim_core::report::Point;
 
-use super::drill::Drilled;
+use super::drill::DrillContext;
 use crate::input::Given;
 use crate::terminal::progress::while_running;
-use crate::terminal::{self, say, signals};
+use crate::terminal::{self, signals};
 
 /// The number of concurrent runs of each configuration when a single test is run.
 const RUNS: u32 = 3;
@@ -101,40 +104,38 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
     let configuration = Configuration::new(&args.configuration, &scenario.name)?;
     let version = version(configuration.system, args.program.as_deref())?;
     let (set, scaling_note) = scale_down(&scenario, &args.set);
-    let drilled = Drilled {
+    let context = DrillContext {
         given,
-        set: &set,
         threads: None,
         is_quiet: false,
         earlier: EarlierRuns::default(),
     };
-    let simulate: &Simulate<'_> = &|scenarios| drilled.simulate(&drilled.plan(scenarios)?);
-    let read = |set: &Overrides| drilled.given.read(set).map(|(scenario, _)| scenario);
-    let fleet = Fleet::new(&drilled.given.text, &set, &read, simulate);
-    let fleet = fleet.map_err(|errors| drilled.given.wrong(&errors))?;
-    configuration.check_matches(&fleet)?;
-    let baseline = fleet.scenario(&fleet.accidents[0], std::slice::from_ref(&fleet.today));
-    let baseline = baseline.map_err(|errors| drilled.given.wrong(&errors))?;
-    is_possible(&baseline)
-        .map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
-    let named = args
-        .accident
-        .as_deref()
-        .map(|name| find_test(&fleet, name))
-        .transpose()?;
-    let drill = drill::advice(&fleet, &|text| say(text))?;
-    let help = drill.help.first().map(|help| &help.change);
-    let changes: Vec<&Change> = std::iter::once(&fleet.today).chain(help).collect();
-    let accidents = match named {
-        Some(accident) => vec![accident],
-        None => select_tests(&drill, args.all),
-    };
-    let mut cases = simulate_cases(&fleet, &accidents, &changes)?;
-    let left_out = configuration.prove(args.program.as_deref(), &mut cases)?;
-    let text = format_comparison(&cases, &version)
-        + &configuration.describe_copies(help, &left_out)
-        + &scaling_note
-        + &explain_skipped_tests(&drill, args.all);
+    let text = context.with_target(&set, |target| {
+        configuration.check_matches(target)?;
+        let current = &target.builder.current;
+        let baseline = target.builder.build(target.baseline(), current);
+        let baseline = baseline.map_err(|errors| context.given.wrong(&errors))?;
+        is_possible(&baseline)
+            .map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
+        let named = args
+            .accident
+            .as_deref()
+            .map(|name| find_test(target, name))
+            .transpose()?;
+        let report = drill::recommend(target, &|event| context.show_progress("", &event))?;
+        let recommended = report.best().map(|best| &best.change);
+        let changes: Vec<&Change> = std::iter::once(current).chain(recommended).collect();
+        let tests = match named {
+            Some(test) => vec![test],
+            None => select_tests(&report, args.all),
+        };
+        let mut cases = simulate_cases(target, &tests, &changes)?;
+        let left_out = configuration.prove(args.program.as_deref(), &mut cases)?;
+        Ok(format_comparison(&cases, &version)
+            + &configuration.describe_copies(recommended, &left_out)
+            + &scaling_note
+            + &explain_skipped_tests(&report, args.all))
+    })?;
     terminal::print(&text)
 }
 
@@ -160,12 +161,12 @@ impl Configuration {
     }
 
     /// Checks that the scenario models the same proxy as this configuration.
-    fn check_matches(&self, fleet: &Fleet<'_>) -> Result<(), String> {
+    fn check_matches(&self, target: &DrillTarget<'_>) -> Result<(), String> {
         let Self { name, system, .. } = self;
-        if fleet.system == system.name {
+        if target.builder.system == system.name {
             return Ok(());
         }
-        let other = fleet.scenario.policies[0].name();
+        let other = target.builder.base.policies[0].name();
         Err(format!(
             "{name} is of {}, and the scenario has {other}; `lbsim import access.log {name} > fleet.toml` writes one that fits",
             system.title
@@ -231,10 +232,10 @@ impl Configuration {
     }
 
     /// Describes what was run: the recommended lines, and what the copies of the file omit.
-    fn describe_copies(&self, help: Option<&Change>, left_out: &[String]) -> String {
-        let lines = help.map_or_else(
+    fn describe_copies(&self, recommended: Option<&Change>, left_out: &[String]) -> String {
+        let lines = recommended.map_or_else(
             || "`lbsim drill` advises no line.\n".to_owned(),
-            |help| drill::text::paste(1, help),
+            |change| labeled_steps(0, change, None),
         );
         let lacks = match left_out {
             [] => String::new(),
@@ -251,10 +252,10 @@ impl Configuration {
 impl Case<'_> {
     /// Returns one real run for each simulated replication.
     fn trials(&self) -> impl Iterator<Item = Trial> {
-        let lines = self.change.lines.iter();
+        let lines = self.change.directives.iter();
         // Emulated servers respond to a health check at any path.
         let lines = lines.map(|line| Line {
-            place: line.spot.clone(),
+            place: line.section.clone(),
             text: line.text.replace(Placeholder::HealthCheckPath.token(), "/"),
         });
         let lines: Vec<Line> = lines.collect();
@@ -331,22 +332,15 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
         "\nThe fleet is too large for this computer. Both real and simulated are {nodes} of {} load balancers and {} of {servers} servers, with {} of the slots and of the {rate:.0} requests/s.\n",
         scenario.nodes.count,
         smaller.configured_count(),
-        drill::share(remaining),
+        percent(remaining),
     );
     (set, text)
 }
 
 /// Finds the failure test with this name, and checks that it can be emulated.
-fn find_test<'a>(fleet: &'a Fleet<'_>, name: &str) -> Result<&'a Accident, String> {
-    let names: Vec<&str> = fleet
-        .accidents
-        .iter()
-        .map(|test| test.name.as_str())
-        .collect();
-    let matching = fleet
-        .accidents
-        .iter()
-        .find(|accident| accident.name == name);
+fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a Accident, String> {
+    let names: Vec<&str> = target.tests().map(|test| test.name.as_str()).collect();
+    let matching = target.tests().find(|test| test.name == name);
     let accident = matching.ok_or_else(|| match nearest(name, &names) {
         Some(suggestion) => format!("there is no accident `{name}`: did you mean `{suggestion}`?"),
         None => format!(
@@ -354,35 +348,32 @@ fn find_test<'a>(fleet: &'a Fleet<'_>, name: &str) -> Result<&'a Accident, Strin
             names.join("; ")
         ),
     })?;
-    emulated_scenario(fleet, accident, &fleet.today).map(|_| accident)
+    emulated_scenario(target, accident, &target.builder.current).map(|_| accident)
 }
 
 /// Returns the failure tests that can be emulated: all of them, or the one with the worst impact.
-fn select_tests(drill: &Drill, all: bool) -> Vec<&Accident> {
-    let is_possible = |row: &&Row| check_emulable(&row.accident, &row.points[0].scenario).is_ok();
-    let mut rows: Vec<&Row> = drill.rows.iter().filter(is_possible).collect();
-    if !all {
-        let harm = |row: &&Row| drill.objective.harm(&row.points[0]);
-        rows = rows
-            .into_iter()
-            .max_by(|a, b| harm(a).total_cmp(&harm(b)))
-            .into_iter()
-            .collect();
+fn select_tests(report: &DrillReport, all: bool) -> Vec<&Accident> {
+    let emulable = report
+        .tests
+        .iter()
+        .filter(|result| check_result(result).is_ok());
+    if all {
+        return emulable.map(|result| &result.test).collect();
     }
-    rows.into_iter().map(|row| &row.accident).collect()
+    let worst = emulable.max_by(|a, b| a.current.impact.total_cmp(&b.current.impact));
+    Vec::from_iter(worst.map(|result| &result.test))
 }
 
 /// Explains why tests cannot be emulated. Without `all`, it covers only tests that violate the SLO.
-fn explain_skipped_tests(drill: &Drill, all: bool) -> String {
-    let broken = drill.broken(0);
-    let rows = drill
-        .rows
-        .iter()
-        .enumerate()
-        .filter(|(number, _)| all || broken.contains(number));
-    let reasons =
-        rows.filter_map(|(_, row)| check_emulable(&row.accident, &row.points[0].scenario).err());
+fn explain_skipped_tests(report: &DrillReport, all: bool) -> String {
+    let results = report.tests.iter().filter(|result| all || result.fails());
+    let reasons = results.filter_map(|result| check_result(result).err());
     reasons.map(|reason| reason + ".\n").collect()
+}
+
+/// Applies [`check_emulable`] to a test that the drill has simulated.
+fn check_result(result: &TestResult) -> Result<(), String> {
+    check_emulable(&result.test, &result.current.point.scenario)
 }
 
 /// Checks that the emulated clients and servers can reproduce a failure test.
@@ -401,7 +392,7 @@ fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String
 
 /// Builds the scenario of a failure test under the conditions of the emulation.
 fn emulated_scenario(
-    fleet: &Fleet<'_>,
+    target: &DrillTarget<'_>,
     accident: &Accident,
     change: &Change,
 ) -> Result<Scenario, String> {
@@ -410,7 +401,7 @@ fn emulated_scenario(
     emulated
         .settings
         .extend(hops.map(|key| (key.to_owned(), LOOPBACK_DELAY.to_owned())));
-    let scenario = fleet.scenario(&emulated, std::slice::from_ref(change));
+    let scenario = target.builder.build(&emulated, change);
     let mut scenario = scenario.map_err(|errors| errors[0].to_string())?;
     check_emulable(accident, &scenario)?;
     // Emulated clients do not keep cookies.
@@ -420,7 +411,7 @@ fn emulated_scenario(
 
 /// Simulates each failure test with each configuration. The real runs are still missing.
 fn simulate_cases<'a>(
-    fleet: &Fleet<'_>,
+    target: &DrillTarget<'_>,
     accidents: &[&'a Accident],
     changes: &[&'a Change],
 ) -> Result<Vec<Case<'a>>, CliError> {
@@ -429,18 +420,18 @@ fn simulate_cases<'a>(
         .iter()
         .flat_map(|test| changes.iter().map(move |change| (*test, *change)));
     let named = |(accident, change): (&Accident, &Change)| {
-        let mut scenario = emulated_scenario(fleet, accident, change)?;
-        (scenario.replications, scenario.replications_max) = (runs, runs);
+        let scenario = emulated_scenario(target, accident, change)?;
         Ok((accident.name.clone(), scenario))
     };
-    let points = (fleet.simulate)(cases.clone().map(named).collect::<Result<_, String>>()?)?;
+    let scenarios = cases.clone().map(named).collect::<Result<_, String>>()?;
+    let points = target.simulate(scenarios, runs)?;
     let case = |((accident, change), simulated)| Case {
         accident,
         change,
         simulated,
         real: Vec::new(),
     };
-    Ok(cases.zip(points.points).map(case).collect())
+    Ok(cases.zip(points).map(case).collect())
 }
 
 /// Formats the comparison: a conclusion, a warning if the timing was inaccurate, and a table.
@@ -451,39 +442,39 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
     let mut sentences = Vec::new();
     let mut disagreements = 0;
     for case in cases {
-        let is_current = case.change.lines.is_empty();
+        let is_current = case.change.directives.is_empty();
         if is_current {
             table.add_row([&case.accident.name]);
         }
         let FormattedMean {
             plain: mean,
             with_range: failed,
-        } = format_mean(case.real.iter().map(Run::failed), share);
-        let p99 = format_mean(case.real.iter().map(Run::p99_ms), ms).with_range;
+        } = format_mean(case.real.iter().map(Run::failed), percent);
+        let p99 = format_mean(case.real.iter().map(Run::p99_ms), millis).with_range;
         let p99 = if case.real.iter().all(|run| run.took_ns.is_empty()) {
             String::new()
         } else {
             p99
         };
-        let simulated = drill::failed(&case.simulated);
+        let simulated = drill::error_rate(&case.simulated);
         let real = case.real.iter().map(Run::failed).sum::<f64>() / case.real.len() as f64;
         let differs =
             (real - simulated).abs() > ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * simulated;
         disagreements += usize::from(differs);
-        let simulated_p99 = p99_ms(&case.simulated).map_or_else(String::new, ms);
+        let simulated_p99 = p99_ms(&case.simulated).map_or_else(String::new, millis);
         let title = if is_current { "  today" } else { "  with A" };
         table.add_row([
             title,
             &failed,
             &p99,
-            &share(simulated),
+            &percent(simulated),
             &simulated_p99,
             if differs { "≠" } else { "" },
         ]);
         sentences.push(if is_current {
             format!("{mean} of the requests really fail")
         } else {
-            format!("{mean} with `{}`", case.change.brief())
+            format!("{mean} with `{}`", short_name(case.change))
         });
     }
     let sentence = if cases[0].real.len() > 1 {
@@ -509,7 +500,7 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
     let late = if late_ms > MAX_LATENESS_MS {
         format!(
             "This computer was busy: requests came up to {} late. Try again when it is quiet.\n",
-            ms(late_ms)
+            millis(late_ms)
         )
     } else {
         String::new()

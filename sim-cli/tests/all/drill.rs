@@ -1,4 +1,4 @@
-//! `lbsim drill`.
+//! End-to-end tests of `lbsim drill`. The decision rules have unit tests in `lbsim-analysis`.
 
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -12,7 +12,7 @@ name = "shop"
 duration = "10s"
 policy = "haproxy_leastconn"
 nodes.count = { a = 1 }
-# Long delays take fewer steps.
+# A long network delay makes the simulation take with_servers steps.
 network = { node_server.constant.mean = "5ms", server_node.constant.mean = "5ms" }
 
 [[servers]]
@@ -36,15 +36,15 @@ value = { a = 1 }
 ask = "How many load balancers?"
 "#;
 
-const RETRIED: &str = r#"
+const RETRIES: &str = r#"
 [workload.retries]
 on = ["refused", "lost", "failed", "timed_out"]
 "#;
 
-/// Goal: a server that answers errors attracts requests behind `leastconn`, the drill says so, and the line that it recommends holds
-/// the objective. A page has the film of it.
+/// A server that returns errors quickly attracts requests under `leastconn`. The drill reports that,
+/// recommends a change that meets the SLO, and puts an animation in the HTML report.
 #[test]
-fn a_drill_finds_what_breaks_a_fleet_and_what_helps() {
+fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
     let room = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| std::fs::write(room.path().join(name), text).expect(name);
     write("shop.toml", SHOP);
@@ -74,18 +74,18 @@ fn a_drill_finds_what_breaks_a_fleet_and_what_helps() {
         ],
     );
     let page = std::fs::read_to_string(room.path().join("page.html")).expect("a page");
-    let (first, _) = page.split_once("<h2>What helps").expect("lines");
-    let (_, first) = first.split_once("<h1>").expect("a title");
+    let (before_changes, _) = page.split_once("<h2>What helps").expect("lines");
+    let (_, introduction) = before_changes.split_once("<h1>").expect("a title");
     has(
-        first,
+        introduction,
         &[
             "Your worst accident: two answer errors. ",
             "<h2>What customers would notice",
         ],
     );
     assert!(
-        !first.contains("p99") && !page.contains("<code>nodes."),
-        "{first}"
+        !introduction.contains("p99") && !page.contains("<code>nodes."),
+        "{introduction}"
     );
     has(
         &page,
@@ -97,13 +97,14 @@ fn a_drill_finds_what_breaks_a_fleet_and_what_helps() {
     );
 }
 
-/// Goal: whatever newly breaks the objective fails, by however little, and so does what must do no harm; what only one fleet has is named.
+/// The comparison fails if a test newly violates the SLO, however slightly, or if a required test
+/// fails. Tests that apply to only one fleet are listed.
 #[test]
-fn two_fleets_are_compared_accident_by_accident() {
+fn two_fleets_are_compared_test_by_test() {
     let room = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| std::fs::write(room.path().join(name), text).expect(name);
     write("shop.toml", SHOP);
-    write("new.toml", &(SHOP.to_owned() + RETRIED));
+    write("new.toml", &(SHOP.to_owned() + RETRIES));
     let better = "drill new.toml --against shop.toml";
     let (code, text, errors) = lbsim(&room, better);
     assert_eq!(code, 1, "{text}{errors}");
@@ -118,7 +119,7 @@ fn two_fleets_are_compared_accident_by_accident() {
     let (code, text, errors) = lbsim(&room, &format!("{better} --set drill.must=[]"));
     assert_eq!(code, 0, "{text}{errors}");
 
-    // Another zone and 5 % more time, and the p99 is just too long.
+    // This fleet has two zones and 5% slower servers, which puts the p99 just above its bound.
     let zones = SHOP
         .replace("{ a = 12 }", "{ b = 6, c = 6 }")
         .replace("{ a = 1 }", "{ b = 1, c = 1 }");
@@ -140,10 +141,10 @@ fn two_fleets_are_compared_accident_by_accident() {
         ],
     );
     let (_, text, _) = lbsim(&room, &format!("{slower} --json"));
-    let found: Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!(found["differences"][0]["fails"], true, "{text}");
+    let output: Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!(output["differences"][0]["fails"], true, "{text}");
 
-    // A zone with another name is the same accident.
+    // The loss of a zone is the same test after the zone is renamed.
     let renamed = std::fs::read_to_string(room.path().join("zones.toml")).expect("a scenario");
     write("renamed.toml", &renamed.replace("{ b", "{ a"));
     let (_, text, _) = lbsim(
@@ -153,7 +154,8 @@ fn two_fleets_are_compared_accident_by_accident() {
     has(&text, &["No accident is better or worse.\n"]);
 }
 
-/// Ten servers behind `leastconn`, and their log: 50 requests a second of 200 to 400 ms.
+/// Creates a configuration with ten servers under `leastconn`, and their log: 50 req/s that take 200
+/// to 400 ms.
 fn shop() -> Room {
     let mut file = "defaults\n  mode http\n  timeout connect 5s\nbackend app\n  balance leastconn\n  option httpchk\n  default-server inter 2s\n".to_owned();
     for server in 0..10 {
@@ -161,7 +163,7 @@ fn shop() -> Room {
     }
     let mut log = String::new();
     for number in 0..1_500 {
-        let (s, ms, took, server) = (
+        let (s, ms, took_ms, server) = (
             number / 50,
             number % 50 * 20,
             200 + number * 37 % 200,
@@ -169,17 +171,24 @@ fn shop() -> Room {
         );
         let _ = writeln!(
             log,
-            "Dec 18 20:00:{s:02} lb haproxy[1]: 10.1.0.1:4000 [18/Dec/2026:20:00:{s:02}.{ms:03}] web app/app{server} 0/0/0/{took}/{took} \
+            "Dec 18 20:00:{s:02} lb haproxy[1]: 10.1.0.1:4000 [18/Dec/2026:20:00:{s:02}.{ms:03}] web app/app{server} 0/0/0/{took_ms}/{took_ms} \
              200 300 - - ---- 1/1/1/1/0 0/0 \"GET / HTTP/1.1\""
         );
     }
     Room::with(&[("haproxy.cfg", &file), ("access.log", &log)])
 }
 
-/// Goal: from a log and a configuration to the three sentences, and `lbsim run` finds each of them true, with other seeds and
-/// the file as the drill says to change it.
+/// The results of `lbsim run`, averaged over the replications.
+struct RunMetrics {
+    error_rate: f64,
+    p99_ms: f64,
+    mean_ms: f64,
+}
+
+/// Drills a log and a configuration, and verifies the worst test, the headroom and the minimum server
+/// count with `lbsim run`. It uses other seeds, and applies the recommended edits to the file.
 #[test]
-fn the_three_sentences_are_true() {
+fn the_claims_of_the_summary_hold_in_independent_runs() {
     let room = shop();
     let json = |arguments: &str| -> Value {
         serde_json::from_str(&room.prints(&format!("{arguments} --json"))).expect("JSON")
@@ -199,7 +208,7 @@ fn the_three_sentences_are_true() {
         .as_str()
         .expect("sentences")
         .replace('\n', " ");
-    let says = |part: &str| has(&text, &[part]);
+    let assert_says = |part: &str| has(&text, &[part]);
     let import = |name: &str| {
         room.write(
             name,
@@ -223,95 +232,110 @@ fn the_three_sentences_are_true() {
             edit["text"].as_str().expect("a line"),
         );
         let replaced = number(&edit["replaces"]) as usize;
-        says(text.lines().next().expect("a line"));
+        assert_says(text.lines().next().expect("a line"));
         lines.splice(line - 1..line - 1 + replaced, [text.to_owned()]);
     }
     room.write("haproxy.cfg", &lines.join("\n"));
     import("new.toml");
-    let run = |file: &str, times: f64, more: &str| {
+    let run = |file: &str, factor: f64, options: &str| {
         let rate = format!(
             "--set workload.arrivals={{poisson.rate=\"{}/s\"}}",
-            50.0 * times
+            50.0 * factor
         );
-        let found = json(&format!(
-            "run {file} --seed 77 --replications 8 --set warmup=3s {rate} {more}"
+        let output = json(&format!(
+            "run {file} --seed 77 --replications 8 --set warmup=3s {rate} {options}"
         ));
-        let mean = |metric: &str| number(&found["metrics"][metric]["mean"]);
-        [
-            1.0 - mean("success_rate"),
-            mean("latency_ms_p99"),
-            mean("latency_ms_mean"),
-        ]
+        let mean = |metric: &str| number(&output["metrics"][metric]["mean"]);
+        RunMetrics {
+            error_rate: 1.0 - mean("success_rate"),
+            p99_ms: mean("latency_ms_p99"),
+            mean_ms: mean("latency_ms_mean"),
+        }
     };
-    let holds = |[failed, p99, _]: [f64; 3]| {
-        failed <= 0.01 && p99 <= number(&drill["objective"][1]["bound"])
+    let meets_slo = |run: RunMetrics| {
+        run.error_rate <= 0.01 && run.p99_ms <= number(&drill["objective"][1]["bound"])
     };
-    let is_near = |one: f64, other: f64, share: f64| {
-        assert!((one / other - 1.0).abs() < share, "{one}, {other}: {text}");
+    let assert_near = |actual: f64, expected: f64, tolerance: f64| {
+        assert!(
+            (actual / expected - 1.0).abs() < tolerance,
+            "{actual}, {expected}: {text}"
+        );
     };
 
-    says(
+    assert_says(
         "Your worst accident: a server answers errors, and its checks pass. 4 in 10 requests fail",
     );
     let errors = r#"--set duration=28s --set faults=[{at="3s",for="20s",fail_fast={servers="0..1",checks="pass"}}]"#;
-    is_near(run("old.toml", 1.0, errors)[0], 0.4, 0.125);
+    assert_near(run("old.toml", 1.0, errors).error_rate, 0.4, 0.125);
     let promised = number(&drill["accidents"][0]["with"][0]["failed_share"]);
     assert!(
-        (run("new.toml", 1.0, errors)[0] - promised).abs() < 0.002,
+        (run("new.toml", 1.0, errors).error_rate - promised).abs() < 0.002,
         "{promised}: {text}"
     );
 
-    let times = 1.0 + number(&drill["reserves"][1]["curves"][0]["holds"]) / 100.0;
-    says(&format!(
-        "You carry {times} times today's 50 requests/s for hours."
+    let factor = 1.0 + number(&drill["reserves"][1]["curves"][0]["holds"]) / 100.0;
+    assert_says(&format!(
+        "You carry {factor} times today's 50 requests/s for hours."
     ));
     assert!(
-        holds(run("old.toml", times, "--set duration=200s")),
+        meets_slo(run("old.toml", factor, "--set duration=200s")),
         "{text}"
     );
     assert!(
-        !holds(run("old.toml", 1.15 * times, "--set duration=200s")),
+        !meets_slo(run("old.toml", 1.15 * factor, "--set duration=200s")),
         "{text}"
     );
 
-    let with = &drill["fewest_servers"];
-    let enough = number(&with["enough"]);
-    says(&format!(
-        "{enough} of your 10 servers survive all that 10 survive today"
+    let min_servers = &drill["fewest_servers"];
+    let required = number(&min_servers["enough"]);
+    assert_says(&format!(
+        "{required} of your 10 servers survive all that 10 survive today"
     ));
-    let fewer = |count: f64, more: &str| format!("--set servers.0.count={count} {more}");
+    let with_servers =
+        |count: f64, options: &str| format!("--set servers.0.count={count} {options}");
     let dies = r#"--set duration=28s --set faults=[{at="3s",for="20s",crash.servers="0..1"}]"#;
-    assert!(holds(run("new.toml", 1.2, &fewer(enough, dies))), "{text}");
+    assert!(
+        meets_slo(run("new.toml", 1.2, &with_servers(required, dies))),
+        "{text}"
+    );
     assert_eq!(
-        with["too_few"]["accident"],
+        min_servers["too_few"]["accident"],
         "after all servers have failed for 5 s"
     );
     let outage = r#"--set duration=28s --set warmup=8s --set faults=[{at="3s",for="5s",fail_fast.servers="100%"}]"#;
     assert!(
-        !holds(run("new.toml", 1.2, &fewer(enough - 3.0, outage))),
+        !meets_slo(run("new.toml", 1.2, &with_servers(required - 3.0, outage))),
         "{text}"
     );
-    let mean_ms = run("new.toml", 1.0, &fewer(enough, "--set duration=28s"))[2];
-    is_near(mean_ms, number(&with["latency_ms_mean"]), 0.02);
+    let mean_ms = run(
+        "new.toml",
+        1.0,
+        &with_servers(required, "--set duration=28s"),
+    )
+    .mean_ms;
+    assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
     let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;
     has(
         &compared,
-        &[&format!("; {enough} of your 10 servers survive all")],
+        &[&format!("; {required} of your 10 servers survive all")],
     );
 }
 
-/// They answer as the real ones: `cart` and `shop` have requests, and only the pods of `shop` end before they are told.
+/// A fake `kubectl` with three Deployments. Only the pods of `cart` wait for the load balancers to
+/// remove them before they exit.
 const KUBECTL: &str = r#"#!/bin/sh
 [ "$6" = sales ] || exit 9
 case $2 in deployments*) ;; *) echo "error: the server doesn't have a resource type" >&2; exit 1;; esac
 printf 'apiVersion: v1\nitems:\n'
-for own in 'batch 0' 'cart 15' 'shop 0'; do set -- $own; cat <<END
+for deployment in 'batch 0' 'cart 15' 'shop 0'; do set -- $deployment; cat <<END
 - kind: Deployment
   metadata: {name: $1, namespace: sales}
   spec: {replicas: 4, template: {spec: {containers: [{lifecycle: {preStop: {sleep: {seconds: $2}}}}]}}}
 END
 done
 "#;
+/// A fake `curl` that responds like Prometheus. It has requests for `cart` and `shop`, but not for
+/// `batch`.
 const CURL: &str = r#"#!/bin/sh
 series() { echo "{\"data\":{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"lbsim\":\"$1\"},\"value\":[1,\"$2\"]}]}}"; }
 case "$*" in
@@ -336,9 +360,9 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
         room.path("").display(),
         std::env::var("PATH").expect("a path")
     );
-    let drill = |more: &str| {
+    let drill = |options: &str| {
         run(room
-            .command(&format!("drill -n sales {more}"))
+            .command(&format!("drill -n sales {options}"))
             .env("PATH", &path))
     };
     let (code, text, errors) =
@@ -356,7 +380,7 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
             "\nbatch\n  Left out: Prometheus has no requests of it",
         ],
     );
-    for (more, error) in [
+    for (options, error) in [
         (
             "--cluster shoe --prometheus http://prometheus",
             "namespace sales has batch, cart",
@@ -370,6 +394,6 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
             "the answer is none of Prometheus: `<html>`",
         ),
     ] {
-        has(&drill(more).2, &[error]);
+        has(&drill(options).2, &[error]);
     }
 }

@@ -1,4 +1,5 @@
-//! `lbsim drill` recommends nothing that can cause an outage, and `--against` prints no secret.
+//! Checks that `lbsim drill` recommends nothing that can cause an outage, and that `--against` prints
+//! no secrets.
 
 use serde_json::Value;
 

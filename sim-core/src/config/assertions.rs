@@ -22,7 +22,7 @@ settings! {
 }
 
 /// A bound on the mean of a metric over the replications.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, serde::Serialize)]
 pub struct Expectation {
     /// The policy that the bound applies to, or `None` for all policies.
     pub policy: Option<String>,

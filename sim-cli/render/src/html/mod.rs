@@ -28,7 +28,7 @@ use sim_core::report::{MetricId, Results};
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
-pub use self::drill::write_drill;
+pub use self::drill::{DrillPage, animation_sides};
 use crate::error::CliError;
 use crate::format::number::{self, count, counted};
 use crate::text;

@@ -2,6 +2,7 @@
 //! read them too.
 
 pub mod comparison;
+pub mod drill;
 pub mod errors;
 pub mod point;
 pub mod run;

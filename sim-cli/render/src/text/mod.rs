@@ -3,6 +3,7 @@
 pub mod assertions;
 pub mod comparison;
 pub mod diagnosis;
+pub mod drill;
 mod limits;
 pub mod run;
 pub mod scenario;

@@ -1,193 +1,242 @@
-//! A drill for the page: what `lbsim drill` says, in a line of JSON whenever more is known.
+//! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
+use lbsim_analysis::drill::{self, Change, DrillReport, DrillTarget, Measurement, TestId};
+use lbsim_analysis::scenario::has_any;
 use lbsim_import::proxy::edit::Configured;
-use serde_json::{Value, json};
+use lbsim_render::error::CliError;
+use lbsim_render::html::animation_sides;
+use lbsim_render::text::drill::format::slo_bounds;
+use lbsim_render::text::drill::table::Cell;
+use lbsim_render::text::drill::{page, steps, summary};
+use serde::Serialize;
 use sim_core::base::time::seconds;
+use sim_core::config::Accident;
 use sim_core::document::overrides::SYSTEM;
 
-use lbsim_analysis::scenario::has_any;
-use lbsim_render::drill::summary::{self, capital, felt};
-use lbsim_render::drill::{
-    self, Change, Drill, Fleet, Help, Row, failed, glance, p99, share, text,
-};
-use lbsim_render::error::CliError;
-use lbsim_render::format::number::counted;
+/// The scenario keys that conflict with the overrides of a test: an alias of `policy`, random
+/// faults, and assertions that may name policies which the animation does not show.
+const CONFLICTING_KEYS: [&str; 3] = [SYSTEM, "chaos", "expect"];
+/// The number of simulated requests between two early updates. A browser needs about two seconds
+/// for them.
+const REQUESTS_PER_UPDATE: f64 = 1.5e6;
+/// The fewest tests that an early update adds.
+const MIN_TESTS_PER_UPDATE: usize = 2;
 
-/// Keys of a scenario that an accident leaves no room for: other words for its policies, other faults, and bounds that may be on
-/// policies that are not shown.
-const REMOVED: [&str; 3] = [SYSTEM, "chaos", "expect"];
-/// The page hears of accidents once about so many requests are simulated, two seconds of a browser,
-const REQUESTS: f64 = 1.5e6;
-/// or of so many.
-const ACCIDENTS_LEAST: usize = 2;
-
-const GUESSED: &str = "How much more traffic you carry, and how few servers do, nobody can tell from guesses. An access log settles them.";
-
-/// How far a drill is.
+/// How far a drill has got. Each stage includes the earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Known {
-    SomeAccidents,
-    Accidents,
-    Line,
-    All,
+enum Stage {
+    /// Some of the tests have been run once.
+    SomeTests,
+    /// All tests have been run once.
+    AllTests,
+    /// The search for a change has ended.
+    Recommendation,
+    /// Nothing is left to do.
+    Finished,
 }
 
-pub struct Drilled<'a> {
-    pub fleet: &'a Fleet<'a>,
+/// Everything that the page shows about a drill. Each update replaces the previous one.
+#[derive(Serialize)]
+pub struct Update {
+    /// The tests so far, worst first.
+    #[serde(rename = "accidents")]
+    tests: Vec<TestJson>,
+    #[serde(rename = "hurts")]
+    has_failing_test: bool,
+    #[serde(rename = "has_all")]
+    has_all_tests: bool,
+    #[serde(rename = "has_advice")]
+    has_searched_for_change: bool,
+    /// What the drill is working on. `None` in the last update.
+    #[serde(rename = "next")]
+    status: Option<String>,
+    #[serde(rename = "objective")]
+    slo: String,
+    /// The simulated time at which the faults begin.
+    #[serde(rename = "begin_s")]
+    fault_start_s: f64,
+    /// The steps that apply the best recommendation.
+    steps: Vec<StepJson>,
+    /// The warnings about the best recommendation.
+    #[serde(rename = "careful")]
+    caveats: Option<String>,
+    /// How to validate and load the changed configuration.
+    reload: Option<String>,
+    /// The sentences about the headroom and the minimum server count.
+    #[serde(rename = "reserve")]
+    capacity: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct StepJson {
+    #[serde(rename = "what")]
+    instruction: String,
+    lines: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct TestJson {
+    name: String,
+    title: String,
+    /// What the best recommendation does. `None` until that is known.
+    outcome: Option<String>,
+    /// The result with the current configuration, then the one with the best recommendation.
+    #[serde(rename = "figures")]
+    results: Vec<ResultJson>,
+    #[serde(rename = "films")]
+    animations: Vec<AnimationJson>,
+}
+
+#[derive(Serialize)]
+struct ResultJson {
+    #[serde(rename = "mark")]
+    symbol: &'static str,
+    #[serde(rename = "failed")]
+    error_rate: String,
+    p99: String,
+}
+
+impl ResultJson {
+    fn new(measurement: &Measurement) -> Self {
+        let cell = Cell::new(measurement);
+        Self {
+            symbol: cell.symbol,
+            error_rate: cell.error_rate,
+            p99: cell.p99,
+        }
+    }
+}
+
+/// The parameters with which the page requests the animation of a test.
+#[derive(Serialize)]
+struct AnimationJson {
+    /// The edits that turn the user's scenario into the test.
+    edits: Vec<EditJson>,
+    /// The names of the policies to show side by side.
+    sides: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum EditJson {
+    Remove { remove: &'static str },
+    Set { set: String, to: String },
+}
+
+/// A drill that the page has requested.
+pub struct PageDrill<'a> {
+    /// The fleet to drill.
+    pub target: &'a DrillTarget<'a>,
+    /// The TOML text of its scenario.
     pub toml: &'a str,
-    /// The user's configuration. Its name is empty if it was pasted.
+    /// The user's proxy configuration. Its name is empty if it was pasted into the page.
     pub file: Option<Configured>,
 }
 
-/// What must stand wherever the line does.
-fn careful(Help { change, costs, .. }: &Help) -> String {
-    let worse = match costs.len() {
-        0 => String::new(),
-        costs => format!(
-            "It makes {} worse.",
-            counted(costs as u64, "other accident")
-        ),
-    };
-    (worse + &text::risks(change)).trim_start().to_owned()
-}
-
-impl Drilled<'_> {
-    /// Each step uses the runs of those before it.
-    pub fn tell(&self, told: &dyn Fn(Value) -> Result<(), CliError>) -> Result<(), CliError> {
-        let Self { fleet, .. } = self;
-        let all = fleet.accidents.len();
-        let step = ((REQUESTS / fleet.requests) as usize).max(ACCIDENTS_LEAST);
-        for count in (step..all).step_by(step).chain([all]) {
-            let (objective, rows) = glance(fleet, count)?;
-            let known = if count < all {
-                Known::SomeAccidents
-            } else {
-                Known::Accidents
-            };
-            told(self.line(
-                Drill {
-                    objective,
-                    rows,
-                    ..Drill::default()
-                },
-                known,
-            ))?;
+impl PageDrill<'_> {
+    /// Runs the drill in stages and calls `send` after each.
+    ///
+    /// Each stage starts from scratch. That is cheap, because the runs of earlier stages are cached.
+    pub fn run(&self, send: &dyn Fn(&Update) -> Result<(), CliError>) -> Result<(), CliError> {
+        let target = self.target;
+        let total = target.tests().count();
+        let tests_per_update = (REQUESTS_PER_UPDATE / target.builder.requests_per_test) as usize;
+        let tests_per_update = tests_per_update.max(MIN_TESTS_PER_UPDATE);
+        for count in (tests_per_update..total).step_by(tests_per_update) {
+            send(&self.update(drill::preview(target, count)?, Stage::SomeTests))?;
         }
-        let advice = drill::advice(fleet, &|_| ())?;
-        if self.is_guessed() {
-            return told(self.line(advice, Known::All));
+        send(&self.update(drill::preview(target, total)?, Stage::AllTests))?;
+
+        let report = drill::recommend(target, &|_| ())?;
+        if report.is_load_assumed() {
+            return send(&self.update(report, Stage::Finished));
         }
-        told(self.line(advice, Known::Line))?;
-        told(self.line(drill::drill(fleet, &|_| ())?, Known::All))
+        send(&self.update(report, Stage::Recommendation))?;
+        send(&self.update(drill::run(target, &|_| ())?, Stage::Finished))
     }
 
-    fn is_guessed(&self) -> bool {
-        !self.fleet.scenario.guesses_of_load().is_empty()
-    }
+    fn update(&self, mut report: DrillReport, stage: Stage) -> Update {
+        // The page has room for one recommendation.
+        report.keep_only_best();
+        let report = &report;
+        let mut file = self.file.clone();
+        if let Some(file) = file.as_mut().filter(|file| file.name.is_empty()) {
+            steps::default_file_name(report).clone_into(&mut file.name);
+        }
+        let file = file.as_ref();
 
-    fn line(&self, mut drill: Drill, known: Known) -> Value {
-        // The page has room for one.
-        drill.help.truncate(1);
-        drill.file = self.file.clone().map(|mut file| {
-            if file.name.is_empty() {
-                summary::usual_file(&drill).clone_into(&mut file.name);
-            }
-            file
-        });
-        let (drill, all) = (&drill, self.fleet.accidents.len());
-        let accident = |(place, row)| self.accident(drill, row, known, place == 0);
-        let steps = drill
-            .help
-            .iter()
-            .flat_map(|best| summary::steps(drill.file.as_ref(), &best.change));
-        let steps = steps.map(|step| json!({ "what": step.what, "lines": step.lines }));
-        let next = match known {
-            Known::SomeAccidents => Some(format!(
-                "{} of {} tried",
-                drill.rows.len(),
-                counted(all as u64, "accident")
-            )),
-            Known::Accidents => Some("Searching for the line that helps most".to_owned()),
-            Known::Line => Some("Working out your reserve".to_owned()),
-            Known::All => None,
-        };
-        let guessed = self.is_guessed().then(|| GUESSED.to_owned());
-        let reserve = [summary::traffic(drill), summary::servers(drill), guessed]
-            .into_iter()
-            .flatten();
-        json!({
-            "accidents": drill.worst_first().enumerate().map(accident).collect::<Vec<_>>(),
-            "hurts": !drill.broken(0).is_empty(),
-            "has_all": known >= Known::Accidents,
-            "has_advice": known >= Known::Line,
-            "next": next,
-            "objective": drill.objective.text(),
-            "begin_s": seconds(self.fleet.begin_ns()),
-            "steps": steps.collect::<Vec<_>>(),
-            "careful": drill.help.first().map(careful),
-            "reload": summary::reload(drill),
-            "reserve": reserve.collect::<Vec<_>>(),
-        })
-    }
-
-    /// What clients notice today and with the best line, and the films that show it.
-    fn accident(&self, drill: &Drill, row: &Row, known: Known, is_worst: bool) -> Value {
-        let Row { accident, points } = row;
-        let own = format!(
-            "{}. {}.",
-            capital(&accident.name),
-            capital(&felt(drill, &points[0]))
-        );
-        let leads = is_worst && known >= Known::Accidents;
-        let outcome = if drill.broken(0).is_empty() {
-            leads.then(|| {
-                format!(
-                    "That is: {}. This one comes closest: {own}",
-                    drill.objective.text()
-                )
-            })
-        } else {
-            let with = drill.help.first().map(|best| {
-                let is_of = |rows: &[usize]| {
-                    rows.iter()
-                        .any(|own| drill.rows[*own].accident == *accident)
-                };
-                if is_of(&drill.broken(0))
-                    && ![&best.cured, &best.eased, &best.costs]
-                        .iter()
-                        .any(|rows| is_of(rows))
-                {
-                    return "The change is for other accidents, and does little here. ".to_owned();
+        let tests = report.worst_first().enumerate().map(|(rank, (id, _))| {
+            let mut test = self.test_json(report, id, stage);
+            if rank == 0 && stage >= Stage::AllTests {
+                test.title = summary::headline(report);
+                if report.failing_count() == 0 {
+                    test.outcome = Some(page::all_tests_pass(report, &report.tests[id]));
                 }
-                format!("With the change {}. ", felt(drill, &points[1]))
-            });
-            let with = with.unwrap_or_default();
-            // No table has letters here.
-            let verdict = text::verdict(drill).replace(" (A)", "");
-            let hazards = drill
-                .hazards
-                .iter()
-                .flat_map(|hazard| [" ", text::hazard(*hazard)]);
-            (known >= Known::Line).then(|| with + &verdict + &hazards.collect::<String>())
-        };
-        let figures = points[..=drill.help.len()].iter().map(|point| {
-            let mark = drill.objective.mark(point);
-            json!({ "mark": mark.sign(), "failed": share(failed(point)), "p99": p99(point) })
+            }
+            test
         });
-        let film = |sides: &Vec<Change>| {
-            let removed = REMOVED.iter().filter(|key| has_any(self.toml, &[key]));
-            let removed = removed.map(|key| json!({ "remove": key }));
-            let settings = self.fleet.settings(accident, sides).into_iter();
-            let set = settings.map(|(key, value)| json!({ "set": key, "to": value }));
-            let sides: Vec<&String> = sides.iter().map(|change| &change.line).collect();
-            json!({ "edits": removed.chain(set).collect::<Vec<_>>(), "sides": sides })
+        let steps = report.best().map(|best| steps::steps(&best.change, file));
+        let steps = steps.into_iter().flatten().map(|step| StepJson {
+            instruction: step.instruction,
+            lines: step.lines,
+        });
+        let status = match stage {
+            Stage::SomeTests => {
+                let total = self.target.tests().count();
+                Some(page::tests_done(report.tests.count(), total))
+            }
+            Stage::AllTests => Some(page::SEARCHING_FOR_CHANGE.to_owned()),
+            Stage::Recommendation => Some(page::SEARCHING_FOR_HEADROOM.to_owned()),
+            Stage::Finished => None,
         };
-        json!({
-            "name": accident.name,
-            "title": if leads { summary::worst(drill) } else { own },
-            "outcome": outcome,
-            "figures": figures.collect::<Vec<_>>(),
-            "films": summary::films(drill, self.fleet).iter().map(film).collect::<Vec<_>>(),
-        })
+        let capacity = [
+            summary::traffic_headroom(report),
+            summary::min_servers(report),
+            report.is_load_assumed().then(|| page::LOAD_ASSUMED.into()),
+        ];
+        Update {
+            tests: tests.collect(),
+            has_failing_test: report.failing_count() > 0,
+            has_all_tests: stage >= Stage::AllTests,
+            has_searched_for_change: stage >= Stage::Recommendation,
+            status,
+            slo: slo_bounds(&report.slo),
+            fault_start_s: seconds(self.target.builder.fault_start_ns()),
+            steps: steps.collect(),
+            caveats: report.best().map(page::caveats),
+            reload: steps::reload_instructions(report, file),
+            capacity: capacity.into_iter().flatten().collect(),
+        }
+    }
+
+    fn test_json(&self, report: &DrillReport, id: TestId, stage: Stage) -> TestJson {
+        let result = &report.tests[id];
+        let has_outcome = stage >= Stage::Recommendation && report.failing_count() > 0;
+        TestJson {
+            name: result.test.name.clone(),
+            title: page::test_title(report, result),
+            outcome: has_outcome.then(|| page::test_outcome(report, id)),
+            results: result.measurements().map(ResultJson::new).collect(),
+            animations: animation_sides(report, &self.target.builder)
+                .iter()
+                .map(|sides| self.animation_json(&result.test, sides))
+                .collect(),
+        }
+    }
+
+    fn animation_json(&self, test: &Accident, sides: &[Change]) -> AnimationJson {
+        let removals = CONFLICTING_KEYS
+            .into_iter()
+            .filter(|key| has_any(self.toml, &[key]))
+            .map(|key| EditJson::Remove { remove: key });
+        let overrides = self.target.builder.overrides(test, sides).into_iter();
+        let assignments = overrides.map(|(key, value)| EditJson::Set {
+            set: key,
+            to: value,
+        });
+        AnimationJson {
+            edits: removals.chain(assignments).collect(),
+            sides: sides.iter().map(|change| change.name.clone()).collect(),
+        }
     }
 }

@@ -25,9 +25,9 @@ use bench_harness::execute::Executor;
 use bench_harness::film::{self, Film};
 use bench_harness::simulate::{EarlierRuns, Task};
 use bench_harness::sweep::replications::Shard;
+use lbsim_analysis::drill::{DrillTarget, Simulate};
 use lbsim_analysis::scenario::Overrides;
 use lbsim_import::proxy::edit::Configured;
-use lbsim_render::drill::Fleet;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::json;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ use serde_json::Value;
 use sim_core::config::TraceConfig;
 
 use self::choices::Choices;
-use self::drill::Drilled;
+use self::drill::{PageDrill, Update};
 use self::edit::Edit;
 pub use self::error::ApiError;
 pub use self::session::Session;
@@ -208,33 +208,37 @@ impl Session {
                     .map_err(|invalid| invalid.errors)
             };
             let traces = |config: &TraceConfig| self.open_trace(config);
-            let simulate = |scenarios| {
+            let simulate: &Simulate<'_> = &|scenarios| {
                 let plan = self.plan_failure_tests(scenarios, &toml);
-                let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
+                let plan = plan.map_err(|_| CliError::from("the trace has gone".to_owned()))?;
                 let task = Task::whole(&plan, executor, &traces);
                 let results = Task {
                     shard,
                     earlier: Some(&earlier),
                     ..task
                 }
-                .shared(&exchange)?;
-                results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &SUPERSEDED))
+                .shared(&exchange)
+                .map_err(CliError::from)?;
+                Ok(results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &SUPERSEDED))?)
             };
-            let fleet = &match Fleet::new(&toml, &[], &read, &simulate) {
-                Ok(fleet) => fleet,
+            let target = &match DrillTarget::new(&toml, &[], &read, simulate) {
+                Ok(target) => target,
                 Err(errors) => {
                     return write(&ApiError::invalid_scenario(&toml, errors).body.to_string());
                 }
             };
-            let file =
-                file.and_then(|file| Configured::new(file.name, &file.text, &fleet.scenario.name));
-            let send = |line: Value| Ok(write(&line.to_string())?);
-            Drilled {
-                fleet,
+            let file = file
+                .and_then(|file| Configured::new(file.name, &file.text, &target.builder.base.name));
+            let send = |update: &Update| {
+                let line = serde_json::to_string(update).expect("an update has only string keys");
+                Ok(write(&line)?)
+            };
+            PageDrill {
+                target,
                 toml: &toml,
                 file,
             }
-            .tell(&send)
+            .run(&send)
             .or_else(|CliError { text, .. }| {
                 let text = strip_str(&text).to_string();
                 write(

@@ -1,0 +1,232 @@
+//! Classifies what a change does to each test.
+
+use serde::Serialize;
+use sim_core::base::time::Nanos;
+
+use super::change::Change;
+use super::measurement::{Measurement, TestResult};
+use super::suite::{Suite, TestId};
+
+/// A change improves a test that still fails if it leaves less than this fraction of the impact.
+pub const IMPROVEMENT_RATIO: f64 = 0.5;
+
+/// What a change does to one test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// The test fails with the current configuration and passes with the change.
+    Fixed,
+    /// The test still fails, but with less than half of the impact.
+    Improved,
+    /// The error rate or the p99 latency is significantly higher. The test may still pass.
+    Regressed,
+}
+
+impl Effect {
+    /// Compares the results of a test without and with a change. Returns `None` if the change makes
+    /// no significant difference.
+    fn classify(current: &Measurement, changed: &Measurement) -> Option<Self> {
+        if current.rounded() == changed.rounded() {
+            None
+        } else if current.fails() && !changed.fails() {
+            Some(Self::Fixed)
+        } else if current.fails() && changed.impact < IMPROVEMENT_RATIO * current.impact {
+            Some(Self::Improved)
+        } else {
+            changed.is_worse_than(current).then_some(Self::Regressed)
+        }
+    }
+}
+
+/// A configuration change and the tests that it has an [`Effect`] on.
+#[derive(Clone, Debug, Serialize)]
+pub struct Recommendation {
+    /// The change.
+    pub change: Change,
+    /// The tests that fail with the current configuration and pass with the change.
+    pub fixed: Vec<TestId>,
+    /// The tests that still fail, but with less than half of the impact.
+    pub improved: Vec<TestId>,
+    /// The tests whose error rate or p99 latency is significantly higher with the change.
+    pub regressed: Vec<TestId>,
+}
+
+impl Recommendation {
+    /// Classifies the effects of `change`, whose results are at `index` of
+    /// [`TestResult::with_changes`].
+    pub(super) fn new(change: Change, index: usize, results: &Suite<TestResult>) -> Self {
+        let (mut fixed, mut improved, mut regressed) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, result) in results.entries() {
+            match Effect::classify(&result.current, &result.with_changes[index]) {
+                Some(Effect::Fixed) => fixed.push(id),
+                Some(Effect::Improved) => improved.push(id),
+                Some(Effect::Regressed) => regressed.push(id),
+                None => {}
+            }
+        }
+        Self {
+            change,
+            fixed,
+            improved,
+            regressed,
+        }
+    }
+
+    /// Returns the effect of the change on `test`, or `None` if it makes no significant difference.
+    pub fn effect_on(&self, test: TestId) -> Option<Effect> {
+        if self.fixed.contains(&test) {
+            Some(Effect::Fixed)
+        } else if self.improved.contains(&test) {
+            Some(Effect::Improved)
+        } else {
+            self.regressed.contains(&test).then_some(Effect::Regressed)
+        }
+    }
+}
+
+/// Whether a change made a test better or worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// The change improved the test.
+    Better,
+    /// The change regressed the test.
+    Worse,
+}
+
+/// The metric that best shows how a change affects a test.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum MainDifference {
+    /// The fleet recovers from an outage earlier or later.
+    OutageDuration {
+        /// The difference in error rate, expressed as a time in which all requests fail.
+        difference_ns: f64,
+    },
+    /// Fewer LLM requests get their first token late.
+    LateRate {
+        /// The fraction of late requests with the current configuration.
+        current: f64,
+        /// The fraction of late requests with the change.
+        changed: f64,
+    },
+    /// The error rate differs.
+    ErrorRate,
+    /// The p99 latency differs.
+    P99,
+    /// The time in violation of the SLO differs.
+    ViolationTime,
+}
+
+impl MainDifference {
+    /// Picks the metric that shows in what way `changed` is better or worse than `result.current`.
+    pub fn find(result: &TestResult, changed: &Measurement, direction: Direction) -> Self {
+        let current = &result.current;
+        let (better, worse) = match direction {
+            Direction::Better => (changed, current),
+            Direction::Worse => (current, changed),
+        };
+        if worse.has_more_errors_than(better) {
+            if !result.test.counts_after || worse.violation_ns < better.violation_ns {
+                return Self::ErrorRate;
+            }
+            let scenario = &current.point.scenario;
+            let window_ns: Nanos = scenario.duration_ns - scenario.warmup_ns;
+            let difference_ns = (worse.error_rate - better.error_rate) * window_ns as f64;
+            return Self::OutageDuration { difference_ns };
+        }
+        if direction == Direction::Better
+            && let Some((current, changed)) = current.late_rate.zip(changed.late_rate)
+        {
+            return Self::LateRate { current, changed };
+        }
+        if worse.is_slower_than(better) {
+            return Self::P99;
+        }
+        // No metric differs by more than its tolerance, so any visible difference has to do.
+        let (current, changed) = (current.rounded(), changed.rounded());
+        if current.violation_s != changed.violation_s {
+            Self::ViolationTime
+        } else if current.p99_ns != changed.p99_ns {
+            Self::P99
+        } else {
+            Self::ErrorRate
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::base::time::SECOND;
+
+    use super::*;
+    use crate::drill::fixtures::{measured, test_result, with_errors, with_p99};
+
+    #[test]
+    fn effects_are_classified_at_their_thresholds() {
+        use Effect::{Fixed, Improved, Regressed};
+        for (current, changed, expected) in [
+            (with_errors(0.3), with_errors(0.009), Some(Fixed)),
+            (with_p99(300.0), with_p99(199.0), Some(Fixed)),
+            (with_errors(0.3), with_errors(0.149), Some(Improved)),
+            (with_errors(0.3), with_errors(0.151), None),
+            (with_errors(0.3), with_errors(0.31), Some(Regressed)),
+            (with_p99(100.0), with_p99(121.0), Some(Regressed)),
+            (with_p99(100.0), with_p99(119.0), None),
+            // A test that passes needs no improvement.
+            (with_errors(0.008), with_errors(0.0), None),
+            // Crossing the bound by less than the rounding step is no fix.
+            (with_p99(200.4), with_p99(199.6), None),
+            (with_p99(200.6), with_p99(199.6), Some(Fixed)),
+            // A fix counts even if another metric gets worse.
+            (measured(0.3, 100.0), measured(0.0, 190.0), Some(Fixed)),
+        ] {
+            let effect = Effect::classify(&current, &changed);
+            let (current, changed) = (current.rounded(), changed.rounded());
+            assert_eq!(effect, expected, "{current:?} to {changed:?}");
+        }
+    }
+
+    #[test]
+    fn the_main_difference_is_the_metric_that_moved_most_clearly() {
+        use Direction::{Better, Worse};
+        use MainDifference::{ErrorRate, LateRate, P99, ViolationTime};
+        let late = |rate| Measurement {
+            late_rate: Some(rate),
+            ..with_p99(300.0)
+        };
+        let violated = Measurement {
+            violation_ns: SECOND,
+            ..with_p99(101.0)
+        };
+        let fewer_late = LateRate {
+            current: 0.4,
+            changed: 0.1,
+        };
+        for (current, changed, direction, expected) in [
+            (measured(0.3, 300.0), with_errors(0.1), Better, ErrorRate),
+            (measured(0.3, 100.0), with_p99(300.0), Worse, P99),
+            (late(0.4), late(0.1), Better, fewer_late),
+            (late(0.1), late(0.4), Worse, ErrorRate),
+            (violated, with_p99(100.0), Better, ViolationTime),
+            (with_p99(101.0), with_p99(100.0), Better, P99),
+        ] {
+            let result = test_result(current, []);
+            assert_eq!(MainDifference::find(&result, &changed, direction), expected);
+        }
+    }
+
+    #[test]
+    fn errors_during_recovery_are_expressed_as_outage_time() {
+        // The measurement window of the fixture lasts 10 s.
+        let mut result = test_result(with_errors(0.5), []);
+        result.test.counts_after = true;
+        let difference = MainDifference::find(&result, &with_errors(0.25), Direction::Better);
+        let difference_ns = 2.5e9;
+        assert_eq!(difference, MainDifference::OutageDuration { difference_ns });
+
+        let violated_for_longer = Measurement {
+            violation_ns: SECOND,
+            ..with_errors(0.25)
+        };
+        let difference = MainDifference::find(&result, &violated_for_longer, Direction::Better);
+        assert_eq!(difference, MainDifference::ErrorRate);
+    }
+}

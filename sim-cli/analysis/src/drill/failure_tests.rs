@@ -1,0 +1,285 @@
+//! Selects the failure tests that apply to a fleet.
+//!
+//! The built-in tests are templates with variables such as `{zone}`. A template is skipped if the
+//! fleet lacks what a variable stands for, or if the resulting scenario is invalid. The user's
+//! custom tests follow the built-in ones.
+
+use bench_harness::error::Checked;
+use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::config::{ACCIDENTS, Accident, Arrivals, ConfigError, FaultKind, Origin, Scenario};
+use sim_core::document;
+use sim_core::document::units::format_duration;
+use sim_core::model::key_parts::KeysConfig;
+use toml::Value;
+
+use super::remediations::are_pods;
+use super::scenario_builder::ScenarioBuilder;
+use super::suite::Suite;
+use super::template::{Variable, expand_table, expand_text, expand_value};
+
+/// The time in which a rolling restart reaches all servers.
+const ROLLING_RESTART_NS: Nanos = 40 * SECOND;
+/// The time after which an autoscaler is expected to have reacted.
+const AUTOSCALER_REACTION_NS: Nanos = 180 * SECOND;
+/// Clients that retry time out after this multiple of the p99 latency without queueing.
+const CLIENT_TIMEOUT_FACTOR: u64 = 5;
+/// The ratio of p99 to mean in an exponential distribution, ln(100). It is used to estimate the p99
+/// latency of a dependency.
+const P99_TO_MEAN_RATIO: f64 = 4.6;
+
+/// A test that applies to a fleet.
+pub struct SelectedTest {
+    /// The test, with all variables expanded.
+    pub test: Accident,
+    /// The built-in template that the test was made from. `None` for a custom test.
+    template: Option<&'static Accident>,
+}
+
+/// Returns the built-in tests that apply to the fleet, followed by the user's custom tests.
+pub fn select(builder: &ScenarioBuilder<'_>) -> Checked<Suite<SelectedTest>> {
+    builder.build_without_fault(&builder.current)?;
+    let variables = front_variables(builder);
+    let mut selected = Vec::new();
+    let mut scenarios = Vec::new();
+    for template in ACCIDENTS.iter() {
+        if custom_replacement(&builder.base, template).is_some() {
+            continue;
+        }
+        for test in instantiate_all(builder, template, &variables) {
+            // Two templates can give the same scenario: a tenth of ten servers is one server.
+            if let Some(scenario) = survivable_scenario(builder, &test)
+                && !scenarios.contains(&scenario)
+            {
+                scenarios.push(scenario);
+                let template = Some(template);
+                selected.push(SelectedTest { test, template });
+            }
+        }
+    }
+    for (index, test) in builder.base.drill.accidents.iter().enumerate() {
+        if let Err(errors) = validate_custom_test(builder, test, &selected) {
+            let locate = |error| locate_error(builder, index, error);
+            return Err(errors.into_iter().map(locate).collect());
+        }
+        selected.push(SelectedTest {
+            test: test.clone(),
+            template: None,
+        });
+    }
+    Ok(selected.into_iter().collect())
+}
+
+/// Returns the test of this fleet that corresponds to the test `other` of another fleet, such as
+/// the loss of its own first zone. Returns `None` if the test does not apply to this fleet.
+pub fn counterpart(builder: &ScenarioBuilder<'_>, other: &SelectedTest) -> Option<Accident> {
+    let template = other
+        .template
+        .or_else(|| template_named_like(&other.test.name));
+    let test = match template {
+        None => other.test.clone(),
+        Some(template) => match custom_replacement(&builder.base, template) {
+            Some(replacement) => replacement.clone(),
+            None => instantiate_all(builder, template, &front_variables(builder))
+                .into_iter()
+                .find(|test| test.fleet == other.test.fleet)?,
+        },
+    };
+    survivable_scenario(builder, &test).map(|_| test)
+}
+
+/// Returns the built-in template that a custom test stands in for, judging by the name that the
+/// user gave it. A variable in the template's name matches any text.
+fn template_named_like(custom_name: &str) -> Option<&'static Accident> {
+    ACCIDENTS.iter().find(|template| {
+        let Some((prefix, rest)) = template.name.split_once('{') else {
+            return template.name == custom_name;
+        };
+        let suffix = rest.split_once('}').map_or(rest, |(_, suffix)| suffix);
+        custom_name.starts_with(prefix) && custom_name.ends_with(suffix)
+    })
+}
+
+/// Returns the custom test that replaces `template` by having the same name. The baseline, which is
+/// the first template, cannot be replaced.
+fn custom_replacement<'s>(scenario: &'s Scenario, template: &Accident) -> Option<&'s Accident> {
+    if ACCIDENTS.first() == Some(template) {
+        return None;
+    }
+    let mut custom_tests = scenario.drill.accidents.iter();
+    custom_tests.find(|test| test.name == template.name)
+}
+
+/// Builds the scenario for `test` with the current configuration. Returns `None` if it is invalid,
+/// or if it crashes a whole tier, which no configuration can survive.
+fn survivable_scenario(builder: &ScenarioBuilder<'_>, test: &Accident) -> Option<Scenario> {
+    let scenario = builder.build(test, &builder.current).ok()?;
+    (!crashes_whole_tier(&scenario)).then_some(scenario)
+}
+
+/// Returns whether a fault crashes all servers or all load balancers of a tier.
+fn crashes_whole_tier(scenario: &Scenario) -> bool {
+    let mut dependencies = scenario.behind.iter();
+    dependencies.any(|dependency| crashes_whole_tier(&dependency.scenario))
+        || scenario.faults.iter().enumerate().any(|(index, fault)| {
+            let is_crash = matches!(
+                fault.kind,
+                FaultKind::Crash { .. } | FaultKind::NodeCrash { .. }
+            );
+            is_crash && fault.hits_all(scenario, index)
+        })
+}
+
+fn validate_custom_test(
+    builder: &ScenarioBuilder<'_>,
+    test: &Accident,
+    selected: &[SelectedTest],
+) -> Checked<()> {
+    if selected.iter().any(|other| other.test.name == test.name) {
+        let error = ConfigError::new("name", "is the name of another accident");
+        return Err(vec![error]);
+    }
+    if let Some(dependency) = &test.fleet
+        && builder.base.place_of(dependency).is_none()
+    {
+        let error = ConfigError::new("fleet", format!("there is no [fleet.{dependency}]"));
+        return Err(vec![error]);
+    }
+    builder.build(test, &builder.current).map(drop)
+}
+
+/// Points an error at the custom test with this index in the user's file.
+fn locate_error(builder: &ScenarioBuilder<'_>, index: usize, error: ConfigError) -> ConfigError {
+    let key = format!("drill.accidents.{index}: {}", error.key);
+    let drill_table = builder.stated.get("drill");
+    let tests = drill_table.and_then(|table| table.get("accidents"));
+    let node = tests.and_then(|tests| match &tests.value {
+        document::Value::List(nodes) => nodes.get(index),
+        _ => None,
+    });
+    match node.filter(|node| node.place.text == document::Text::File) {
+        Some(node) => ConfigError {
+            key,
+            origin: Origin::File,
+            span: Some(node.place.span.clone()),
+            found: None,
+            ..error
+        },
+        None => ConfigError { key, ..error },
+    }
+}
+
+/// Makes tests from a template: at most one for the front tier, or, if the template targets a
+/// dependency, at most one for each dependency.
+fn instantiate_all(
+    builder: &ScenarioBuilder<'_>,
+    template: &Accident,
+    front_variables: &[Variable],
+) -> Vec<Accident> {
+    if template.fleet.is_none() {
+        return Vec::from_iter(instantiate(builder, template, front_variables));
+    }
+    let front_group = &builder.base.servers[0];
+    let front_calls = front_group.conduct.calls.as_ref();
+    let tests = builder.base.behind.iter().filter_map(|dependency| {
+        let servers = dependency.scenario.configured_count();
+        // Only the front tier can be doubled, so that test needs a dependency which it calls.
+        let doubled_callers = front_calls
+            .filter(|calls| calls.fleet == dependency.name)
+            .map(|_| (2 * front_group.count).to_string());
+        let restart_interval = (servers > 1).then(|| restart_interval(builder, servers));
+        let dependency_variables = [
+            Variable::new("{fleet}", dependency.name.as_str()),
+            Variable::optional("{twice}", doubled_callers),
+            Variable::optional("{every}", restart_interval),
+            Variable::optional("{one}", (servers > 1).then_some("0..1")),
+        ];
+        let variables = [&dependency_variables, front_variables].concat();
+        instantiate(builder, template, &variables)
+    });
+    tests.collect()
+}
+
+/// Expands the variables of a template. Returns `None` if it uses one that has no value.
+fn instantiate(
+    builder: &ScenarioBuilder<'_>,
+    template: &Accident,
+    variables: &[Variable],
+) -> Option<Accident> {
+    let mut test = template.clone();
+    test.name = expand_text(&test.name, variables)?;
+    if let Some(dependency) = &mut test.fleet {
+        *dependency = expand_text(dependency, variables)?;
+    }
+    for fault in &mut test.faults {
+        *fault = expand_table(fault, variables)?;
+    }
+    for (_, value_toml) in &mut test.settings {
+        *value_toml = expand_value(&parse_value(value_toml), variables)?.to_string();
+    }
+    Some(builder.fit_duration(test))
+}
+
+/// Returns the values of the template variables for the front tier. The header of the file with the
+/// built-in tests describes them.
+fn front_variables(builder: &ScenarioBuilder<'_>) -> Vec<Variable> {
+    let base = &builder.base;
+    let servers = base.configured_count();
+    let group = &base.servers[0];
+    let tenth = format!("0..{}", (servers / 10).max(1));
+    let is_llm = group.conduct.tokens.is_some();
+    let are_pods = are_pods(builder.system, group);
+
+    let connections = base.balancer(0).attempts.connections;
+    let client_connections = connections
+        .filter(|_| group.handshake_ns.is_some())
+        .and_then(|connections| connections.per_node.checked_mul(base.nodes.count));
+    let scaled_ns = builder.fault_start_ns() + builder.time_scale * AUTOSCALER_REACTION_NS;
+    let scaled_at = group.autoscale.map(|_| format_duration(scaled_ns));
+    let prefill_servers = base.prefill_servers;
+    let first_decoder =
+        (prefill_servers > 0).then(|| format!("{prefill_servers}..{}", prefill_servers + 1));
+    let hot_keys = base.workload.keys.as_ref().and_then(KeysConfig::hot);
+    vec![
+        Variable::optional("{clients}", client_connections),
+        Variable::optional("{scaled}", scaled_at),
+        Variable::optional("{engine}", is_llm.then_some("engine")),
+        Variable::optional("{group}", group.name.as_deref().filter(|_| is_llm)),
+        Variable::optional("{node}", are_pods.then_some(tenth.as_str())),
+        Variable::optional("{decoder}", first_decoder),
+        Variable::new("{tenth}", tenth.as_str()),
+        Variable::optional("{zone}", base.server_zones().first().copied()),
+        Variable::new("{every}", restart_interval(builder, servers)),
+        Variable::optional("{never}", (!are_pods).then_some("never")),
+        Variable::optional("{patience}", client_timeout_ns(base).map(format_duration)),
+        Variable::optional("{hot}", hot_keys.as_deref().map(parse_value)),
+    ]
+}
+
+/// Returns the time between two restarts of a rolling restart, as a TOML duration.
+fn restart_interval(builder: &ScenarioBuilder<'_>, servers: u32) -> String {
+    let interval_ns = builder.time_scale * ROLLING_RESTART_NS / u64::from(servers.max(1));
+    format_duration(interval_ns.max(1))
+}
+
+/// Returns the timeout of clients that retry, or `None` if the p99 latency cannot be estimated.
+fn client_timeout_ns(base: &Scenario) -> Option<Nanos> {
+    // The estimate uses the configured service times, not those of a trace.
+    let mut scenario = base.clone();
+    scenario.workload.arrivals = Arrivals::Nothing;
+    let group = &scenario.servers[0];
+    let service_ns = if scenario.workload.tokens.is_some() {
+        scenario.service_ns_mean() as Nanos
+    } else {
+        scenario.unqueued(group)?.quantile_ns(0.99)?
+    };
+    let calls = group.conduct.calls.as_ref();
+    let calls_ns = calls.map_or(0.0, |calls| {
+        P99_TO_MEAN_RATIO * calls.each * calls.latency_ns
+    });
+    let timeout_ns = CLIENT_TIMEOUT_FACTOR * (service_ns + calls_ns as Nanos);
+    Some(timeout_ns.next_multiple_of(MILLISECOND))
+}
+
+fn parse_value(toml: &str) -> Value {
+    toml.parse().expect("the value of a setting is valid TOML")
+}

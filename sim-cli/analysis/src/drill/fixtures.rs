@@ -1,0 +1,260 @@
+//! Invented results for the unit tests of the drill. Nothing here runs a simulation.
+
+use std::sync::{Arc, LazyLock};
+
+use lbsim_import::proxy;
+use sim_core::base::time::{MILLISECOND, SECOND};
+use sim_core::config::{Accident, Scenario};
+use sim_core::model::result::{Bin, Outcome, RunResult};
+use sim_core::report::results::{Figures, Run};
+use sim_core::report::{MetricId, Point, Results};
+
+use super::change::Change;
+use super::measurement::{Measurement, TestResult};
+use super::ranking::Candidate;
+use super::safety::Risk;
+use super::scenario_builder::ScenarioBuilder;
+use super::slo::Slo;
+use super::target::{DrillTarget, Simulate};
+use crate::scenario::{Overrides, parse};
+
+/// Ten servers that can handle 1,000 req/s together and receive 500, measured for 10 s.
+const FLEET: &str = "name = 'app'\nduration = '10s'\nwarmup = '0s'\npolicy = 'haproxy_leastconn'\n\
+                     workload.arrivals.poisson.rate = '500/s'\n\
+                     servers = [{ count = 10, capacity = 10, service.constant.mean = '100ms' }]";
+/// The number of requests in each invented run.
+const REQUESTS: u64 = 10_000;
+
+/// The scenario key for the request rate.
+pub const RATE: &str = "workload.arrivals.poisson.rate";
+/// An override that adds an autoscaler.
+pub const AUTOSCALER: (&str, &str) = ("servers.0.autoscale", "{ target = '70%', max = 20 }");
+/// An override that marks the concurrency of the servers as assumed.
+pub const ASSUMED_CONCURRENCY: (&str, &str) = (
+    "guessed",
+    "[{ key = 'servers.0.capacity', value = 10, ask = 'How many?' }]",
+);
+
+/// Scenario keys and their values in TOML syntax.
+type Settings<'a> = [(&'a str, &'a str)];
+
+fn to_overrides(settings: &Settings<'_>) -> Vec<(String, String)> {
+    let to_owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+    settings.iter().map(to_owned).collect()
+}
+
+fn read(overrides: &Overrides) -> bench_harness::error::Checked<Scenario> {
+    Scenario::parse(FLEET, overrides, &|_| Err(String::new()))
+}
+
+/// Returns the test fleet with `settings`.
+pub fn scenario(settings: &Settings<'_>) -> Scenario {
+    read(&to_overrides(settings)).expect("the test fleet is valid")
+}
+
+/// Passes a builder for the test fleet with `settings` to `work`.
+pub fn with_builder<T>(settings: &Settings<'_>, work: impl FnOnce(&ScenarioBuilder<'_>) -> T) -> T {
+    let builder = ScenarioBuilder::new(FLEET, &to_overrides(settings), &read);
+    work(&builder.expect("the test fleet is valid"))
+}
+
+/// Passes the test fleet with `settings` to `work`. Instead of simulating, the drill gets the
+/// metrics that `model` invents for a scenario and a replication number.
+pub fn with_fake_simulator<T>(
+    settings: &Settings<'_>,
+    model: &dyn Fn(&Scenario, u32) -> Metrics,
+    work: impl FnOnce(&DrillTarget<'_>) -> T,
+) -> T {
+    let simulate: &Simulate<'_> = &|scenarios| {
+        let points = scenarios.into_iter().map(|(_, scenario)| {
+            let runs: Vec<Metrics> = (0..scenario.replications)
+                .map(|replication| model(&scenario, replication))
+                .collect();
+            point(scenario, &runs)
+        });
+        Ok(Results {
+            points: points.collect(),
+            ..Results::default()
+        })
+    };
+    let target = DrillTarget::new(FLEET, &to_overrides(settings), &read, simulate);
+    work(&target.expect("the test fleet is valid"))
+}
+
+/// Passes the fleet that the scenario `toml` describes to `work`, which must not simulate it.
+pub fn with_scenario<T>(toml: &str, work: impl FnOnce(&DrillTarget<'_>) -> T) -> T {
+    let read = |overrides: &Overrides| parse(toml, overrides, &|_| Err(String::new()), &|_| None);
+    let simulate: &Simulate<'_> = &|_| unreachable!("nothing is simulated");
+    work(&DrillTarget::new(toml, &[], &read, simulate).expect(toml))
+}
+
+/// Converts the text of a proxy's configuration file to a scenario.
+pub fn import(file: &str) -> String {
+    let fleets = proxy::read(file).expect("a configuration").expect(file);
+    proxy::imported(&fleets, None).expect(file).scenario()
+}
+
+/// The results of one invented run.
+#[derive(Clone, Copy, Debug)]
+pub struct Metrics {
+    pub error_rate: f64,
+    pub p99_ms: f64,
+    pub mean_ms: f64,
+    pub goodput_per_s: f64,
+    pub cache_hit_ratio: Option<f64>,
+    /// The number of seconds, from the start of the measurement, in which the p99 is ten times
+    /// higher.
+    pub slow_seconds: u64,
+    /// Whether the servers are overloaded. It only takes effect at an error rate above 1%.
+    pub is_overloaded: bool,
+}
+
+/// A run without errors and with a p99 latency of 100 ms.
+impl Default for Metrics {
+    fn default() -> Self {
+        Self {
+            error_rate: 0.0,
+            p99_ms: 100.0,
+            mean_ms: 50.0,
+            goodput_per_s: 500.0,
+            cache_hit_ratio: None,
+            slow_seconds: 0,
+            is_overloaded: false,
+        }
+    }
+}
+
+impl Metrics {
+    /// Returns the default metrics with another error rate and p99 latency.
+    pub fn new(error_rate: f64, p99_ms: f64) -> Self {
+        Self {
+            error_rate,
+            p99_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the default metrics with another error rate.
+    pub fn errors(error_rate: f64) -> Self {
+        Self::new(error_rate, Self::default().p99_ms)
+    }
+
+    /// Returns a point with this single run, for the test fleet with `settings`.
+    pub fn point_in(self, settings: &Settings<'_>) -> Point {
+        point(scenario(settings), &[self])
+    }
+
+    fn figures(&self) -> Figures {
+        let success_rate = 1.0 - self.error_rate;
+        let values = [
+            (MetricId::SuccessRate, success_rate),
+            (MetricId::Arrived, REQUESTS as f64),
+            (MetricId::Ok, success_rate * REQUESTS as f64),
+            (MetricId::LatencyMsP99, self.p99_ms),
+            (MetricId::LatencyMsMean, self.mean_ms),
+            (MetricId::GoodputPerS, self.goodput_per_s),
+            (MetricId::OfferedLoad, f64::from(self.is_overloaded)),
+        ];
+        let hit_ratio = self
+            .cache_hit_ratio
+            .map(|ratio| (MetricId::HitShare, ratio));
+        Figures::from_values(values.into_iter().chain(hit_ratio))
+    }
+
+    fn details(&self, scenario: &Scenario) -> RunResult {
+        let mut result = RunResult::default();
+        let failed = (self.error_rate * REQUESTS as f64) as u64;
+        result.total.arrived = REQUESTS;
+        result.total.by_outcome[Outcome::Ok as usize] = REQUESTS - failed;
+        result.total.by_outcome[Outcome::Failed as usize] = failed;
+        result.measured = result.total;
+        if self.slow_seconds > 0 {
+            let interval_ns = scenario.engine.sample_interval_ns;
+            let slow_until_ns = scenario.warmup_ns + self.slow_seconds * SECOND;
+            let bin = |index: u64| {
+                let is_slow = index * interval_ns < slow_until_ns;
+                let p99_ms = self.p99_ms * if is_slow { 10.0 } else { 1.0 };
+                Bin {
+                    latency_p99_ns: p99_ms as u64 * MILLISECOND,
+                    ..Bin::default()
+                }
+            };
+            result.series = (0..scenario.duration_ns / interval_ns).map(bin).collect();
+        }
+        result
+    }
+}
+
+/// Returns a point with one replication for each of `runs`.
+pub fn point(scenario: Scenario, runs: &[Metrics]) -> Point {
+    let runs = (0..).zip(runs).map(|(replication, metrics)| Run {
+        replication,
+        outcome: Ok(metrics.figures()),
+        details: Some(Arc::new(metrics.details(&scenario))),
+    });
+    Point {
+        runs: runs.collect(),
+        ..Point::new(Arc::new(scenario), 0, String::new())
+    }
+}
+
+/// Returns the SLO that the default metrics imply: at most 1% errors and a p99 of 200 ms.
+pub fn default_slo() -> &'static Slo {
+    static SLO: LazyLock<Slo> = LazyLock::new(|| Slo::new(&[], &Metrics::default().point_in(&[])));
+    &SLO
+}
+
+/// Evaluates one run against the default SLO.
+pub fn measured(error_rate: f64, p99_ms: f64) -> Measurement {
+    default_slo().evaluate(Metrics::new(error_rate, p99_ms).point_in(&[]))
+}
+
+/// Evaluates one run with a p99 latency of 100 ms against the default SLO.
+pub fn with_errors(error_rate: f64) -> Measurement {
+    measured(error_rate, Metrics::default().p99_ms)
+}
+
+/// Evaluates one run without errors against the default SLO.
+pub fn with_p99(p99_ms: f64) -> Measurement {
+    measured(0.0, p99_ms)
+}
+
+/// Returns the result of an unnamed test.
+pub fn test_result(
+    current: Measurement,
+    with_changes: impl IntoIterator<Item = Measurement>,
+) -> TestResult {
+    TestResult {
+        test: Accident::calm(SECOND),
+        current,
+        with_changes: with_changes.into_iter().collect(),
+    }
+}
+
+/// Returns a change that can be combined with any change of another name.
+pub fn change(name: &str) -> Change {
+    Change {
+        name: name.to_owned(),
+        settings: toml::Table::from_iter([(name.to_owned(), 1.into())]),
+        ..Change::default()
+    }
+}
+
+/// Marks `change` as one that retries requests which have reached a server.
+pub fn replaying(mut change: Change) -> Change {
+    change.risks.push(Risk::Retries {
+        guard: String::new(),
+        attempts: 2,
+        measured_load: None,
+    });
+    change
+}
+
+/// Returns a candidate that leaves these impacts and does not pass all tests.
+pub fn candidate(name: &str, impacts: &[f64]) -> Candidate {
+    Candidate {
+        change: change(name),
+        impacts: impacts.to_vec(),
+        passes_all: false,
+    }
+}

@@ -1,0 +1,584 @@
+//! Finds the smallest number of servers that survives, with 20% more traffic, everything that the
+//! current fleet survives.
+//!
+//! Each test needs some number of servers, and the fleet needs the largest of these numbers. The
+//! search starts with the passing test that is closest to its latency bound, which gives a first
+//! count. It then runs all tests at that count, and raises the count for each test that does not
+//! survive. It ends when the count has survived two rounds in a row, each with a new seed.
+
+use serde::Serialize;
+use sim_core::config::{Accident, Expectation, Scenario};
+use sim_core::report::MetricId;
+
+use super::change::Change;
+use super::error::DrillError;
+use super::headroom::MAX_UTILIZATION;
+use super::measurement::{Measurement, TestResult};
+use super::runner::{Runner, SINGLE_RUN};
+use super::scenario_builder::zone_table;
+use super::slo::{Slo, adjusted_mean, bounds_success_rate};
+use super::suite::Suite;
+use super::target::DrillTarget;
+use crate::assertions::meets;
+
+/// The factor by which traffic is raised when a smaller fleet is tested.
+const TRAFFIC_MARGIN: f64 = 1.2;
+/// A lower utilization suggests that the scenario overstates the concurrency of the servers.
+const MIN_PLAUSIBLE_UTILIZATION: f64 = 0.25;
+/// The number of consecutive rounds, each with a new seed, that a count has to survive.
+const CONFIRMATION_ROUNDS: u32 = 2;
+/// The search moves in steps of the current server count divided by this.
+const STEPS_PER_FLEET: u32 = 50;
+/// Closed-loop clients slow down instead of failing, so they must keep this fraction of their
+/// throughput.
+const MIN_THROUGHPUT_RATIO: f64 = 0.95;
+/// A smaller fleet must stay this fraction of a bound away from it, because a few runs near a bound
+/// prove nothing.
+const SLO_MARGIN: f64 = 0.1;
+/// If the reference fleet is itself inside the margin, a smaller fleet may be closer to the bound
+/// by this fraction of it.
+const SLO_MARGIN_TOLERANCE: f64 = 0.05;
+/// In a test that already fails, the error rate and the mean latency may grow by this factor.
+const MAX_DEGRADATION_FACTOR: f64 = 1.2;
+/// A mean latency that grows by no more than this fraction counts as unchanged.
+const MEAN_LATENCY_TOLERANCE: f64 = 0.03;
+
+/// The minimum server count of a fleet, or the reason why it cannot be determined.
+pub type Sizing = Result<MinServers, SizingUnavailable>;
+
+/// The result of the search for the minimum server count. All counts cover the whole fleet.
+#[derive(Clone, Debug, Serialize)]
+pub struct MinServers {
+    /// The current number of servers.
+    pub current_count: u32,
+    /// The mean latency of the current number of servers at baseline.
+    pub current_mean_ms: Option<f64>,
+    /// The smallest fleet that survives all tests, with its result at baseline under the current
+    /// traffic. `None` if adding servers does not help.
+    pub required: Option<SizedFleet>,
+    /// The next smaller fleet. `None` if it was not tried, because it would exceed 90% utilization
+    /// or have less than half of the current servers.
+    pub insufficient: Option<InsufficientFleet>,
+}
+
+impl MinServers {
+    /// Returns whether the required fleet has a noticeably higher mean latency at baseline than the
+    /// current one.
+    pub fn raises_mean_latency(&self) -> bool {
+        let required = self.required.as_ref();
+        let required_ms = required.and_then(|fleet| fleet.measurement.mean_ms);
+        self.current_mean_ms
+            .zip(required_ms)
+            .is_some_and(|(current, required)| required > (1.0 + MEAN_LATENCY_TOLERANCE) * current)
+    }
+}
+
+/// A number of servers and their result in one test.
+#[derive(Clone, Debug, Serialize)]
+pub struct SizedFleet {
+    /// The number of servers in all groups.
+    pub count: u32,
+    /// The result with that number of servers.
+    pub measurement: Measurement,
+}
+
+/// A fleet that is too small, and the test that shows it.
+#[derive(Clone, Debug, Serialize)]
+pub struct InsufficientFleet {
+    /// The name of the test that the fleet does not survive.
+    pub test: String,
+    /// The fleet and its result in that test.
+    pub fleet: SizedFleet,
+}
+
+impl InsufficientFleet {
+    /// Returns the successful requests per second if the clients are closed-loop. Such a fleet can
+    /// be insufficient because of its throughput alone.
+    pub fn closed_loop_goodput_per_s(&self) -> Option<f64> {
+        let point = &self.fleet.measurement.point;
+        point.scenario.workload.closed_loop.as_ref()?;
+        point.mean(MetricId::GoodputPerS)
+    }
+}
+
+/// Why the minimum server count cannot be determined.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub enum SizingUnavailable {
+    /// The utilization of the servers rests on an assumption.
+    UtilizationAssumed,
+    /// The utilization is so low that the concurrency or the traffic is probably misstated.
+    UtilizationTooLow {
+        /// The utilization, from 0 to 1.
+        utilization: f64,
+        /// The number of requests that the scenario lets each server process concurrently.
+        concurrency: u32,
+    },
+    /// The servers only forward requests to a dependency.
+    ProxyTier,
+    /// An autoscaler controls the number of servers.
+    Autoscaled,
+    /// The fleet is overloaded or violates its SLO even without a fault.
+    BaselineUnhealthy,
+}
+
+/// Finds the minimum server count with the current configuration, without running a whole drill.
+/// Only the server group with index `group` is resized.
+pub fn min_servers_in_group(target: &DrillTarget<'_>, group: usize) -> Result<Sizing, DrillError> {
+    if let Some(reason) = obstacle(&target.builder.base, group) {
+        return Ok(Err(reason));
+    }
+    let (runner, results) = Runner::evaluate_current(target, &target.tests().collect(), None)?;
+    search(&runner, &results, None, group)
+}
+
+/// Returns the index of the largest server group among those with the highest priority.
+pub fn largest_primary_group(scenario: &Scenario) -> usize {
+    let groups = scenario.servers.iter().enumerate();
+    let largest = groups.min_by_key(|(_, group)| (group.priority, std::cmp::Reverse(group.count)));
+    largest.map_or(0, |(index, _)| index)
+}
+
+/// Finds the minimum server count by resizing `group`. `best_change` is the best recommendation in
+/// `results`. Without one, the current configuration is used.
+pub fn search(
+    runner: &Runner<'_>,
+    results: &Suite<TestResult>,
+    best_change: Option<&Change>,
+    group: usize,
+) -> Result<Sizing, DrillError> {
+    let builder = &runner.target.builder;
+    let references: Suite<Reference<'_>> = results
+        .iter()
+        .map(|result| Reference {
+            test: &result.test,
+            measurement: result.with_best_change().unwrap_or(&result.current),
+        })
+        .collect();
+    let baseline = references.baseline;
+    if let Some(reason) = obstacle(&builder.base, group) {
+        return Ok(Err(reason));
+    }
+    if !baseline.measurement.is_healthy() {
+        return Ok(Err(SizingUnavailable::BaselineUnhealthy));
+    }
+
+    let search = SizeSearch {
+        runner,
+        change: best_change.unwrap_or(&builder.current),
+        group,
+        counts: counts_to_try(&builder.base, group),
+    };
+    let shortfall = search.find_largest_shortfall(&references)?;
+    let current_count = builder.base.configured_count();
+    let other_groups = current_count - builder.base.servers[group].count;
+    let sized = |index: usize, measurement| SizedFleet {
+        count: other_groups + search.counts[index],
+        measurement,
+    };
+
+    let required_index = first_index_above(shortfall.as_ref());
+    let mut required = None;
+    if let Some(count) = search.counts.get(required_index) {
+        let replications = baseline.measurement.point.runs.len() as u32;
+        let measurement = search.measure(baseline.test, *count, Load::Current, replications)?;
+        required = measurement.map(|measurement| sized(required_index, measurement));
+    }
+    let insufficient = shortfall.and_then(|shortfall| {
+        Some(InsufficientFleet {
+            test: shortfall.test,
+            fleet: sized(shortfall.index, shortfall.measurement?),
+        })
+    });
+    Ok(Ok(MinServers {
+        current_count,
+        current_mean_ms: baseline.measurement.mean_ms,
+        required,
+        insufficient,
+    }))
+}
+
+fn utilization(scenario: &Scenario) -> f64 {
+    scenario.offered_per_s().unwrap_or(0.0) / scenario.capacity_per_s()
+}
+
+/// Returns the reason why `group` cannot be sized, if the scenario alone shows one.
+fn obstacle(scenario: &Scenario, group: usize) -> Option<SizingUnavailable> {
+    let group = &scenario.servers[group];
+    let calls = group.conduct.calls.as_ref();
+    let utilization = utilization(scenario);
+    if !scenario.guesses_of_load().is_empty() {
+        Some(SizingUnavailable::UtilizationAssumed)
+    } else if calls.is_some_and(|calls| calls.passes_errors) {
+        Some(SizingUnavailable::ProxyTier)
+    } else if scenario.is_scaled() {
+        Some(SizingUnavailable::Autoscaled)
+    } else if utilization < MIN_PLAUSIBLE_UTILIZATION {
+        Some(SizingUnavailable::UtilizationTooLow {
+            utilization,
+            concurrency: group.capacity,
+        })
+    } else if utilization >= 1.0 && scenario.workload.closed_loop.is_none() {
+        Some(SizingUnavailable::BaselineUnhealthy)
+    } else {
+        None
+    }
+}
+
+/// Returns the sizes of `group` to try, in ascending order.
+///
+/// The smallest leaves the fleet at least half of its servers and a sustainable utilization. The
+/// largest absorbs the traffic margin completely. If that is not enough, the problem is not a lack
+/// of servers.
+fn counts_to_try(scenario: &Scenario, group: usize) -> Vec<u32> {
+    let current = scenario.servers[group].count;
+    let zones = scenario.servers[group].by_zone.len().max(1) as u32;
+    let step = (current / STEPS_PER_FLEET).max(1).next_multiple_of(zones);
+    let fleet_size = scenario.configured_count();
+    // A dependency can limit the capacity, so that no size absorbs the margin.
+    let max_count = current + fleet_size;
+    let target_utilization = utilization(scenario).min(MAX_UTILIZATION);
+    let is_closed_loop = scenario.workload.closed_loop.is_some();
+
+    let mut counts = Vec::new();
+    for count in (step + current % step..=max_count).step_by(step as usize) {
+        if 2 * (fleet_size - current + count) < fleet_size {
+            continue;
+        }
+        let mut resized = scenario.clone();
+        resized.servers[group].count = count;
+        let utilization_with_margin = TRAFFIC_MARGIN * utilization(&resized);
+        if is_closed_loop || utilization_with_margin <= MAX_UTILIZATION {
+            counts.push(count);
+        }
+        if count > current && utilization_with_margin <= target_utilization {
+            break;
+        }
+    }
+    if counts.is_empty() {
+        counts.push(max_count);
+    }
+    counts
+}
+
+/// A test and its result with the current number of servers.
+#[derive(Clone, Copy)]
+struct Reference<'a> {
+    test: &'a Accident,
+    measurement: &'a Measurement,
+}
+
+/// A server count that does not survive a test.
+struct Shortfall {
+    /// The index of the count in [`SizeSearch::counts`].
+    index: usize,
+    /// The name of the test.
+    test: String,
+    /// The result, or `None` if the test needs more servers than there are.
+    measurement: Option<Measurement>,
+}
+
+/// Returns the index of the smallest count that `shortfall` does not rule out.
+fn first_index_above(shortfall: Option<&Shortfall>) -> usize {
+    shortfall.map_or(0, |shortfall| shortfall.index + 1)
+}
+
+/// The traffic and the seed with which a resized fleet is simulated.
+#[derive(Clone, Copy)]
+enum Load {
+    /// The traffic and the seed of the scenario.
+    Current,
+    /// The traffic including its margin, and the scenario's seed plus `seed_offset`.
+    WithMargin { seed_offset: u64 },
+}
+
+/// The search over the sizes of one server group, with one configuration.
+struct SizeSearch<'a> {
+    runner: &'a Runner<'a>,
+    change: &'a Change,
+    /// The index of the server group that is resized.
+    group: usize,
+    /// The sizes of the group to try, in ascending order.
+    counts: Vec<u32>,
+}
+
+impl SizeSearch<'_> {
+    /// Returns the largest count that does not survive some test, or `None` if all survive.
+    fn find_largest_shortfall(
+        &self,
+        references: &Suite<Reference<'_>>,
+    ) -> Result<Option<Shortfall>, DrillError> {
+        let slo = &self.runner.slo;
+        let p99_ratio = |reference: &Reference<'_>| slo.p99_ratio(reference.measurement.p99_ms);
+        let closest_to_bound = references
+            .iter()
+            .filter(|reference| !reference.measurement.fails())
+            .max_by(|a, b| p99_ratio(a).total_cmp(&p99_ratio(b)));
+        let mut largest = None;
+        if let Some(reference) = closest_to_bound {
+            let load = Load::WithMargin { seed_offset: 1 };
+            largest = self.find_shortfall(*reference, 0, self.counts.len() / 2, load)?;
+        }
+
+        let mut undecided: Vec<Reference<'_>> = references.iter().copied().collect();
+        let mut rounds_survived = 0;
+        for seed_offset in 1.. {
+            let index = first_index_above(largest.as_ref());
+            if rounds_survived == CONFIRMATION_ROUNDS || index == self.counts.len() {
+                break;
+            }
+            let load = Load::WithMargin { seed_offset };
+            rounds_survived += 1;
+            for suspect in self.find_suspects(&mut undecided, self.counts[index], load)? {
+                let start = first_index_above(largest.as_ref());
+                if let Some(shortfall) = self.find_shortfall(suspect, start, 0, load)? {
+                    largest = Some(shortfall);
+                    rounds_survived = 0;
+                }
+            }
+        }
+        Ok(largest)
+    }
+
+    /// Runs the `undecided` tests once with `count` servers, and removes those that clearly
+    /// survive. Returns those that do not survive this run, worst first.
+    fn find_suspects<'r>(
+        &self,
+        undecided: &mut Vec<Reference<'r>>,
+        count: u32,
+        load: Load,
+    ) -> Result<Vec<Reference<'r>>, DrillError> {
+        let tests: Vec<&Accident> = undecided.iter().map(|reference| reference.test).collect();
+        let measurements = self.measure_all(&tests, count, load, SINGLE_RUN)?;
+        let is_one_run_enough = self.runner.replications() == SINGLE_RUN;
+        let mut suspects = Vec::new();
+        for (reference, resized) in std::mem::take(undecided).into_iter().zip(measurements) {
+            let resized = resized.as_ref();
+            let survives = resized.is_some_and(|run| survives(&self.runner.slo, reference, run));
+            let is_inconclusive = resized.is_some_and(|run| run.is_inconclusive);
+            if !survives || is_inconclusive || !is_one_run_enough {
+                undecided.push(reference);
+            }
+            if !survives {
+                let impact = resized.map_or(1.0, |run| run.impact);
+                suspects.push((impact - reference.measurement.impact, reference));
+            }
+        }
+        // The worst test raises the count the most, which saves the searches for the others.
+        suspects.sort_by(|(a, _), (b, _)| b.total_cmp(a));
+        let suspects = suspects.into_iter().map(|(_, reference)| reference);
+        Ok(suspects.collect())
+    }
+
+    /// Returns the largest count, from the index `start` on, that does not survive one test. The
+    /// first count that is tried is `first_step` indices above `start`.
+    fn find_shortfall(
+        &self,
+        reference: Reference<'_>,
+        start: usize,
+        first_step: usize,
+        load: Load,
+    ) -> Result<Option<Shortfall>, DrillError> {
+        let slo = &self.runner.slo;
+        let replications = self.runner.replications() + 1;
+        let measure = |count: u32| self.measure(reference.test, count, load, replications);
+        let already_fails = reference.measurement.fails();
+        let current_count = self.runner.target.builder.base.servers[self.group].count;
+        // A test that already fails cannot call for more servers than there are now.
+        let (larger_count, mut high) = if already_fails {
+            let high = self.counts.partition_point(|count| *count < current_count);
+            (current_count, high)
+        } else {
+            (self.counts[self.counts.len() - 1], self.counts.len())
+        };
+        // If a larger fleet does no better under the same load, the cause is chance or the extra
+        // traffic, and not a lack of servers. That is no excuse if it clearly fails a passing test.
+        let matches_larger_fleet = |resized: &Measurement| -> Result<bool, DrillError> {
+            Ok(measure(larger_count)?.is_some_and(|larger| {
+                (already_fails || !larger.fails() || larger.is_inconclusive)
+                    && keeps_up_with(slo, reference, resized, &larger, goodput_per_s(&larger))
+            }))
+        };
+
+        // The step doubles until a count survives, and the search then bisects.
+        let mut low = start;
+        let (mut index, mut step) = (start + first_step, first_step.max(1));
+        let mut shortfall = None;
+        while low < high {
+            match measure(self.counts[index])? {
+                Some(resized)
+                    if survives(slo, reference, &resized) || matches_larger_fleet(&resized)? =>
+                {
+                    high = index;
+                }
+                measurement => {
+                    low = index + 1;
+                    shortfall = Some(Shortfall {
+                        index,
+                        test: reference.test.name.clone(),
+                        measurement,
+                    });
+                }
+            }
+            index = (index + step).min(low.midpoint(high)).max(low);
+            step *= 2;
+        }
+        Ok(shortfall)
+    }
+
+    /// Runs one test with `count` servers in the group. Returns `None` if the test needs more.
+    fn measure(
+        &self,
+        test: &Accident,
+        count: u32,
+        load: Load,
+        replications: u32,
+    ) -> Result<Option<Measurement>, DrillError> {
+        let mut measurements = self.measure_all(&[test], count, load, replications)?;
+        Ok(measurements.pop().flatten())
+    }
+
+    /// Runs each test with `count` servers in the group. The result is `None` for a test that needs
+    /// more.
+    fn measure_all(
+        &self,
+        tests: &[&Accident],
+        count: u32,
+        load: Load,
+        replications: u32,
+    ) -> Result<Vec<Option<Measurement>>, DrillError> {
+        let scenarios: Vec<Option<(String, Scenario)>> = tests
+            .iter()
+            .map(|test| Some((test.name.clone(), self.scenario(test, count, load)?)))
+            .collect();
+        let valid = scenarios.iter().flatten().cloned().collect();
+        let points = self.runner.target.simulate(valid, replications)?;
+        let mut measurements = points
+            .into_iter()
+            .map(|point| self.runner.slo.evaluate(point));
+        let aligned = scenarios
+            .into_iter()
+            .map(|scenario| scenario.and_then(|_| measurements.next()));
+        Ok(aligned.collect())
+    }
+
+    /// Builds the scenario for `test` with `count` servers in the group. Its faults hit as many
+    /// servers as in the current fleet, so the scenario is invalid if there are too few.
+    fn scenario(&self, test: &Accident, count: u32, load: Load) -> Option<Scenario> {
+        let builder = &self.runner.target.builder;
+        let group = &builder.base.servers[self.group];
+        let value = if group.by_zone.is_empty() {
+            count.to_string()
+        } else {
+            zone_table(distribute(count, &group.by_zone))
+        };
+        let mut resized = test.clone();
+        let key = format!("servers.{}.count", self.group);
+        resized.settings.insert(0, (key, value));
+        let mut scenario = builder.build(&resized, self.change).ok()?;
+        if let Load::WithMargin { seed_offset } = load {
+            scenario.scale_load(traffic_margin(test));
+            scenario.seed = scenario.seed.wrapping_add(seed_offset);
+        }
+        Some(scenario)
+    }
+}
+
+/// Distributes `count` servers over the zones, in proportion to their current server counts.
+fn distribute(count: u32, zones: &[(String, u32)]) -> Vec<(&str, u64)> {
+    let total: u64 = zones.iter().map(|(_, servers)| u64::from(*servers)).sum();
+    // Rounding the running total, instead of each zone, keeps the sum exact.
+    let scaled = |servers: u64| (servers * u64::from(count)).div_ceil(total);
+    let mut running_total = 0;
+    let shares = zones.iter().map(|(zone, servers)| {
+        let before = scaled(running_total);
+        running_total += u64::from(*servers);
+        (zone.as_str(), scaled(running_total) - before)
+    });
+    shares.collect()
+}
+
+/// Returns the factor by which the traffic of `test` is raised. A traffic spike gets no margin on
+/// top.
+fn traffic_margin(test: &Accident) -> f64 {
+    if test.traffic > 1.0 {
+        1.0
+    } else {
+        TRAFFIC_MARGIN
+    }
+}
+
+fn goodput_per_s(measurement: &Measurement) -> f64 {
+    measurement.point.mean(MetricId::GoodputPerS).unwrap_or(0.0)
+}
+
+/// Returns whether a resized fleet, with the traffic margin, does as well as the current fleet does
+/// without it.
+fn survives(slo: &Slo, reference: Reference<'_>, resized: &Measurement) -> bool {
+    let current = reference.measurement;
+    let expected_goodput = traffic_margin(reference.test) * goodput_per_s(current);
+    keeps_up_with(slo, reference, resized, current, expected_goodput)
+}
+
+/// Returns whether `resized` does as well as `rival` on every bound of the SLO, and gives
+/// closed-loop clients nearly `expected_goodput` successful requests per second.
+fn keeps_up_with(
+    slo: &Slo,
+    reference: Reference<'_>,
+    resized: &Measurement,
+    rival: &Measurement,
+    expected_goodput: f64,
+) -> bool {
+    let current = reference.measurement;
+    let is_throttled = resized.point.scenario.workload.closed_loop.is_some()
+        && !current.fails()
+        && goodput_per_s(resized) < MIN_THROUGHPUT_RATIO * expected_goodput;
+    let mut bounds = slo.bounds.iter();
+    !is_throttled && bounds.all(|bound| keeps_up_on_bound(bound, current, resized, rival))
+}
+
+/// Returns whether `resized` does as well as `rival` on one bound. If the `current` fleet meets the
+/// bound, `resized` must meet it with a margin. Otherwise it must not be much worse than `rival`.
+fn keeps_up_on_bound(
+    bound: &Expectation,
+    current: &Measurement,
+    resized: &Measurement,
+    rival: &Measurement,
+) -> bool {
+    let slack = |measurement| slack(bound, measurement);
+    let keeps_margin = |budget: f64, unavoidable: f64| {
+        let tolerance = SLO_MARGIN_TOLERANCE * (budget + unavoidable);
+        slack(resized) >= (SLO_MARGIN * budget).min(slack(rival) - tolerance)
+    };
+    if bounds_success_rate(bound) {
+        let error_budget = 1.0 - bound.bound;
+        if slack(current) >= 0.0 {
+            keeps_margin(error_budget, resized.unavoidable_error_rate)
+        } else {
+            resized.error_rate <= MAX_DEGRADATION_FACTOR * rival.error_rate + error_budget
+        }
+    } else if slack(current) >= 0.0 && !current.fails() {
+        keeps_margin(bound.bound.abs(), 0.0)
+    } else {
+        // In a failing test the p99 jumps by chance between a queueing delay and a timeout, so the
+        // mean is compared instead.
+        let mean_ms = |measurement: &Measurement| measurement.mean_ms.unwrap_or(f64::INFINITY);
+        slack(resized) >= 0.0 || mean_ms(resized) <= MAX_DEGRADATION_FACTOR * mean_ms(rival)
+    }
+}
+
+/// Returns the distance of a metric from its bound. It is negative if the bound is violated.
+fn slack(bound: &Expectation, measurement: &Measurement) -> f64 {
+    let unavoidable = measurement.unavoidable_error_rate;
+    let Some(mean) = adjusted_mean(bound, &measurement.point, unavoidable) else {
+        return f64::NEG_INFINITY;
+    };
+    let distance = (mean - bound.bound).abs();
+    if meets(bound, Some(mean)) {
+        distance
+    } else {
+        -distance
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,168 @@
+//! `lbsim drill`: finds the failures that make a fleet violate its SLO, and a configuration change
+//! that fixes them.
+//!
+//! A drill starts from a [`DrillTarget`] and ends in a [`DrillReport`]:
+//!
+//! 1. It simulates the baseline (no fault) and each failure test with the current configuration,
+//!    and checks the results against the [`Slo`].
+//! 2. If a test fails, it tries the changes from `changes.toml` that pass the safety rules. It
+//!    recommends those that fix or improve a failing test and make no passing test fail.
+//! 3. It searches for the [`Headroom`], checks whether the results depend on an [`Assumption`], and
+//!    searches for the [`MinServers`].
+//!
+//! [`preview`] is a quick version of step 1, [`recommend`] runs steps 1 and 2, and [`run`] runs all
+//! three. [`check_regressions`] runs step 1 on two fleets and compares them.
+//!
+//! A change is simulated with the same seed as the current configuration, so both receive the same
+//! requests.
+
+mod affinity;
+mod candidates;
+mod change;
+mod effects;
+mod error;
+mod failure_tests;
+#[cfg(test)]
+mod fixtures;
+mod headroom;
+mod measurement;
+mod min_servers;
+mod multi_tier;
+mod ranking;
+mod recommend;
+mod regression;
+mod remediations;
+mod report;
+mod runner;
+mod safety;
+mod scenario_builder;
+mod sensitivity;
+mod slo;
+mod suite;
+mod target;
+mod template;
+
+pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
+pub use change::{Change, Directive, Placeholder};
+pub use effects::{Direction, Effect, MainDifference, Recommendation};
+pub use error::DrillError;
+pub use headroom::{Curve, Headroom, Probe, Stress, StressAxis};
+pub use measurement::{Measurement, SloStatus, TestResult};
+pub use min_servers::{
+    InsufficientFleet, MinServers, SizedFleet, Sizing, SizingUnavailable, min_servers_in_group,
+};
+pub use regression::{
+    ChangedLine, FleetVersion, RegressionReport, TestComparison, Trend, check_regressions,
+    unsimulated_lines,
+};
+pub use remediations::are_pods;
+pub use report::{DrillReport, WorstTestRemedy};
+pub use safety::{Hazard, Risk};
+pub use scenario_builder::{ReadScenario, ScenarioBuilder};
+pub use sensitivity::{Assumption, FAST_FAILOVER_NS, SHORT_DELAY_NS, Sensitivity, assumptions};
+pub use slo::{Slo, SloSource, error_rate, p99_ms};
+pub use suite::{Suite, TestId};
+pub use target::{DrillTarget, Simulate};
+
+use headroom::CurveSearch;
+use runner::{AdaptiveSearch, Runner};
+use sensitivity::SensitivityCheck;
+
+/// An intermediate result of a drill, which can run for minutes.
+#[derive(Debug)]
+pub enum Progress<'a> {
+    /// The current configuration has been evaluated, and the search for a change begins.
+    SearchStarted {
+        /// The tests that violate the SLO with the current configuration.
+        failing: Vec<&'a TestResult>,
+        /// The number of changes that will be tried.
+        candidate_count: usize,
+    },
+}
+
+/// Simulates the first `test_count` tests once each with the current configuration. The count
+/// includes the baseline.
+pub fn preview(target: &DrillTarget<'_>, test_count: usize) -> Result<DrillReport, DrillError> {
+    let tests = target.tests().take(test_count).collect();
+    let (runner, results) = Runner::evaluate_once(target, &tests)?;
+    let assumptions = assumptions(&target.builder);
+    Ok(DrillReport::new(runner.slo, results, assumptions))
+}
+
+/// Evaluates the current configuration and searches for changes that fix the failing tests.
+///
+/// The report lists the assumptions without checking them. It has no headroom and no minimum server
+/// count.
+pub fn recommend(
+    target: &DrillTarget<'_>,
+    on_progress: &dyn Fn(Progress<'_>),
+) -> Result<DrillReport, DrillError> {
+    let (runner, results) = Runner::evaluate_current(target, &target.tests().collect(), None)?;
+    let mut report = DrillReport::new(runner.slo.clone(), results, assumptions(&target.builder));
+    let failing: Vec<&TestResult> = report.tests.iter().filter(|test| test.fails()).collect();
+    if failing.is_empty() {
+        return Ok(report);
+    }
+
+    let mut candidates = target.candidates();
+    report.hazards = candidates
+        .iter()
+        .filter_map(|change| change.hazard)
+        .collect();
+    candidates.retain(|change| change.hazard.is_none());
+    on_progress(Progress::SearchStarted {
+        failing,
+        candidate_count: candidates.len(),
+    });
+    report.recommendations = recommend::search(&runner, &mut report.tests, &candidates)?;
+    report.tried = candidates;
+    Ok(report)
+}
+
+/// Runs a complete drill: [`recommend`], followed by the headroom searches, the checks of the
+/// assumptions and the search for the minimum server count.
+pub fn run(
+    target: &DrillTarget<'_>,
+    on_progress: &dyn Fn(Progress<'_>),
+) -> Result<DrillReport, DrillError> {
+    let mut report = recommend(target, on_progress)?;
+    let runner = Runner {
+        target,
+        slo: report.slo.clone(),
+    };
+    let builder = &target.builder;
+    let best_change = report.recommendations.first().map(|best| &best.change);
+
+    if !report.tests.baseline.fails() {
+        let unexplored = |axis| Headroom {
+            axis,
+            current: Curve::default(),
+            with_change: best_change.map(|_| Curve::default()),
+        };
+        let axes = StressAxis::all(&builder.base);
+        report.headroom = axes.into_iter().map(unexplored).collect();
+    }
+    let mut searches: Vec<Box<dyn AdaptiveSearch<'_>>> = Vec::new();
+    for headroom in &mut report.headroom {
+        let axis = headroom.axis;
+        let with_change = best_change.zip(headroom.with_change.as_mut());
+        for (change, curve) in
+            std::iter::once((&builder.current, &mut headroom.current)).chain(with_change)
+        {
+            searches.push(Box::new(CurveSearch::new(builder, axis, change, curve)));
+        }
+    }
+    for sensitivity in &mut report.assumptions {
+        let check = SensitivityCheck::new(builder, &report.tests, sensitivity);
+        searches.push(Box::new(check));
+    }
+    runner.run_batched(searches)?;
+
+    report.min_servers = Some(min_servers::search(
+        &runner,
+        &report.tests,
+        best_change,
+        min_servers::largest_primary_group(&builder.base),
+    )?);
+    Ok(report)
+}

@@ -1,0 +1,311 @@
+//! `lbsim drill --against`: compares two versions of a fleet, test by test.
+
+use std::cmp::Ordering;
+
+use lbsim_import::proxy::edit::Configured;
+use serde::Serialize;
+use sim_core::config::Accident;
+use toml::Table;
+
+use super::error::DrillError;
+use super::failure_tests::counterpart;
+use super::measurement::Measurement;
+use super::runner::Runner;
+use super::slo::Slo;
+use super::suite::Suite;
+use super::target::DrillTarget;
+
+/// If the error rates differ by more than this, the latency is ignored. It only covers the requests
+/// that got a response.
+const DECISIVE_ERROR_RATE_DIFFERENCE: f64 = 0.1;
+
+/// The comparison of an old and a new fleet.
+#[derive(Clone, Debug, Serialize)]
+pub struct RegressionReport {
+    /// The SLO for both fleets: the new fleet's if it configures one, and otherwise the old fleet's.
+    pub slo: Slo,
+    /// The tests of the new fleet, followed by those that only the old fleet has.
+    pub tests: Vec<TestComparison>,
+}
+
+impl RegressionReport {
+    /// Returns whether any test blocks the new fleet. The command then exits with a failure.
+    pub fn is_blocked(&self) -> bool {
+        self.tests.iter().any(TestComparison::blocks)
+    }
+}
+
+/// How the new fleet does in a test, compared with the old one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Trend {
+    /// The new fleet does worse.
+    Worse,
+    /// Nothing differs significantly, or one metric is better and another is worse.
+    Neutral,
+    /// The new fleet does better.
+    Better,
+    /// The test applies to only one of the fleets.
+    NotComparable,
+}
+
+/// The results of one test in the old and the new fleet.
+#[derive(Clone, Debug, Serialize)]
+pub struct TestComparison {
+    /// The name of the test in the new fleet, or in the old one if only that has it.
+    pub name: String,
+    /// The result of the old fleet. `None` if the test does not apply to it.
+    pub old: Option<Measurement>,
+    /// The result of the new fleet. `None` if the test does not apply to it.
+    pub new: Option<Measurement>,
+    /// Whether the new fleet lists the test under `drill.must`.
+    pub is_required: bool,
+}
+
+impl TestComparison {
+    /// Returns whether the old fleet has the test and fails it.
+    pub fn old_fails(&self) -> bool {
+        self.old.as_ref().is_some_and(Measurement::fails)
+    }
+
+    /// Returns whether the new fleet has the test and fails it.
+    pub fn new_fails(&self) -> bool {
+        self.new.as_ref().is_some_and(Measurement::fails)
+    }
+
+    /// Returns whether the new fleet fails a test that is required or that the old one did not fail.
+    pub fn blocks(&self) -> bool {
+        self.new_fails() && (!self.old_fails() || self.is_required)
+    }
+
+    /// Compares the fleets by their SLO status, and by their metrics if the status is the same.
+    pub fn trend(&self) -> Trend {
+        let (Some(old), Some(new)) = (&self.old, &self.new) else {
+            return Trend::NotComparable;
+        };
+        let added_error_rate = new.error_rate - old.error_rate;
+        let by_metrics = if added_error_rate.abs() > DECISIVE_ERROR_RATE_DIFFERENCE {
+            added_error_rate.total_cmp(&0.0)
+        } else {
+            new.is_worse_than(old).cmp(&old.is_worse_than(new))
+        };
+        match new.status.cmp(&old.status).then(by_metrics) {
+            Ordering::Greater => Trend::Worse,
+            Ordering::Equal => Trend::Neutral,
+            Ordering::Less => Trend::Better,
+        }
+    }
+
+    /// Returns whether the test is worth reporting: it blocks the new fleet, or something differs.
+    pub fn is_noteworthy(&self) -> bool {
+        let both = self.new.as_ref().zip(self.old.as_ref());
+        let has_worse_metric = both.is_some_and(|(new, old)| new.is_worse_than(old));
+        self.trend() != Trend::Neutral || has_worse_metric || self.blocks()
+    }
+}
+
+/// One test as it applies to each fleet. At least one side is present.
+struct TestPair {
+    old: Option<Accident>,
+    new: Option<Accident>,
+}
+
+/// Runs the tests of both fleets on both, as far as they apply, with the current configuration of
+/// each.
+pub fn check_regressions(
+    old: &DrillTarget<'_>,
+    new: &DrillTarget<'_>,
+) -> Result<RegressionReport, DrillError> {
+    let pairs = pair_tests(old, new);
+    let old_tests: Suite<&Accident> = pairs.iter().filter_map(|pair| pair.old.as_ref()).collect();
+    let new_tests: Suite<&Accident> = pairs.iter().filter_map(|pair| pair.new.as_ref()).collect();
+
+    let (Runner { mut slo, .. }, mut old_results) =
+        Runner::evaluate_current(old, &old_tests, None)?;
+    let new_bounds = &new.builder.base.objective;
+    if !new_bounds.is_empty() {
+        slo = Slo::new(new_bounds, &old_results.baseline.current.point);
+        (_, old_results) = Runner::evaluate_current(old, &old_tests, Some(&slo))?;
+    }
+    let (_, new_results) = Runner::evaluate_current(new, &new_tests, Some(&slo))?;
+
+    let (mut old_results, mut new_results) = (old_results.iter(), new_results.iter());
+    let tests = pairs.iter().filter_map(|pair| {
+        let old_result = pair.old.as_ref().and_then(|_| old_results.next());
+        let new_result = pair.new.as_ref().and_then(|_| new_results.next());
+        let test = &new_result.or(old_result)?.test;
+        Some(TestComparison {
+            name: test.name.clone(),
+            old: old_result.map(|result| result.current.clone()),
+            new: new_result.map(|result| result.current.clone()),
+            is_required: new.requires(test),
+        })
+    });
+    Ok(RegressionReport {
+        tests: tests.collect(),
+        slo,
+    })
+}
+
+/// Pairs each test of either fleet with its counterpart in the other.
+fn pair_tests(old: &DrillTarget<'_>, new: &DrillTarget<'_>) -> Vec<TestPair> {
+    let mut pairs = Vec::new();
+    for selected in new.suite.iter() {
+        pairs.push(TestPair {
+            old: counterpart(&old.builder, selected),
+            new: Some(selected.test.clone()),
+        });
+    }
+    for selected in old.suite.iter() {
+        let in_new = counterpart(&new.builder, selected);
+        let is_paired = |test: &Accident| new.tests().any(|paired| paired.name == test.name);
+        if !in_new.as_ref().is_some_and(is_paired) {
+            pairs.push(TestPair {
+                old: Some(selected.test.clone()),
+                new: in_new,
+            });
+        }
+    }
+    // Slower health checks make a test longer, and error rates over different durations are not
+    // comparable.
+    for pair in &mut pairs {
+        if let (Some(old), Some(new)) = (&mut pair.old, &mut pair.new) {
+            old.lasts_ns = old.lasts_ns.max(new.lasts_ns);
+            new.lasts_ns = old.lasts_ns;
+        }
+    }
+    pairs
+}
+
+/// One version of a proxy's configuration file, and the scenario that was imported from it.
+#[derive(Clone, Copy)]
+pub struct FleetVersion<'a> {
+    /// The configuration file.
+    pub file: &'a Configured,
+    /// The settings of the imported scenario.
+    pub settings: &'a Table,
+}
+
+/// A line that only one version of a configuration file has.
+///
+/// It deliberately omits the line's values, which may be passwords or tokens.
+#[derive(Clone, Debug, Serialize)]
+pub struct ChangedLine {
+    /// The name of the file that has the line.
+    pub file: String,
+    /// The line number, starting at 1.
+    pub number: usize,
+    /// The name of the directive, if it is safe to show.
+    pub directive: Option<String>,
+}
+
+/// Returns the changed lines that have no effect on the simulation: first those of the new file,
+/// and then those of the old one.
+pub fn unsimulated_lines(old: FleetVersion<'_>, new: FleetVersion<'_>) -> Vec<ChangedLine> {
+    let is_same_scenario = old.settings == new.settings;
+    let mut lines = Vec::new();
+    for (file, other) in [(new.file, old.file), (old.file, new.file)] {
+        for number in file.lines_not_in(other) {
+            if is_same_scenario || file.ignores(number) {
+                lines.push(ChangedLine {
+                    file: file.name.clone(),
+                    number,
+                    directive: file.directive_name(number),
+                });
+            }
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::drill::fixtures::{Metrics, measured, with_errors, with_fake_simulator, with_p99};
+    use crate::drill::measurement::SloStatus;
+
+    fn comparison(old: Option<Measurement>, new: Option<Measurement>) -> TestComparison {
+        TestComparison {
+            name: String::new(),
+            old,
+            new,
+            is_required: false,
+        }
+    }
+
+    #[test]
+    fn a_failure_blocks_if_it_is_new_or_the_test_is_required() {
+        const PASS: Option<f64> = Some(0.009);
+        const FAIL: Option<f64> = Some(0.011);
+        for (old, new, is_required, expected) in [
+            (PASS, FAIL, false, true),
+            (None, FAIL, false, true),
+            (FAIL, FAIL, false, false),
+            (FAIL, FAIL, true, true),
+            (FAIL, PASS, true, false),
+            (FAIL, None, true, false),
+        ] {
+            let test = TestComparison {
+                is_required,
+                ..comparison(old.map(with_errors), new.map(with_errors))
+            };
+            assert_eq!(test.blocks(), expected, "{old:?}, {new:?}, {is_required}");
+            assert!(test.is_noteworthy() || !expected);
+        }
+    }
+
+    #[test]
+    fn the_status_decides_the_trend_before_the_metrics() {
+        use Trend::{Better, Neutral, Worse};
+        let transient = Measurement {
+            status: SloStatus::TransientViolation,
+            ..with_p99(50.0)
+        };
+        for (row, (old, new, trend, is_noteworthy)) in [
+            (with_p99(100.0), transient, Worse, true),
+            (with_p99(201.0), with_p99(199.0), Better, true),
+            (with_p99(100.0), with_p99(119.0), Neutral, false),
+            (with_p99(100.0), with_p99(121.0), Worse, true),
+            (with_errors(0.005), with_errors(0.0), Better, true),
+            // More errors and a lower latency cancel out, unless the errors are many more.
+            (measured(0.2, 900.0), measured(0.299, 50.0), Neutral, true),
+            (measured(0.2, 900.0), measured(0.301, 50.0), Worse, true),
+            (measured(0.301, 50.0), measured(0.2, 900.0), Better, true),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let test = comparison(Some(old), Some(new));
+            let actual = (test.trend(), test.is_noteworthy());
+            assert_eq!(actual, (trend, is_noteworthy), "row {row}");
+        }
+        let one_sided = comparison(None, Some(with_p99(100.0)));
+        assert_eq!(one_sided.trend(), Trend::NotComparable);
+    }
+
+    #[test]
+    fn tests_are_paired_by_their_template_and_judged_by_the_slo_of_the_new_fleet() {
+        let old = [
+            ("servers.0.count", "{ a = 5, b = 5 }"),
+            ("nodes.count", "{ a = 1, b = 1 }"),
+        ];
+        let new = [
+            ("servers.0.count", "{ c = 5, d = 5 }"),
+            ("nodes.count", "{ c = 1, d = 1 }"),
+            ("objective.latency_ms_p99", "'<= 99'"),
+            ("drill.must", "['zone c is lost']"),
+        ];
+        let model = |_: &_, _| Metrics::default();
+        let report = with_fake_simulator(&old, &model, |old| {
+            with_fake_simulator(&new, &model, |new| check_regressions(old, new))
+        });
+        let tests = report.expect("a report").tests;
+        assert!(
+            tests
+                .iter()
+                .all(|test| test.old_fails() && test.new_fails())
+        );
+        let blocking = tests.iter().filter(|test| test.blocks());
+        let names: Vec<&str> = blocking.map(|test| test.name.as_str()).collect();
+        assert_eq!(names, ["zone c is lost"]);
+    }
+}

@@ -1,0 +1,267 @@
+//! The result of a drill.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::change::Change;
+use super::effects::{Effect, Recommendation};
+use super::headroom::{Headroom, Stress};
+use super::measurement::{Measurement, TestResult};
+use super::min_servers::Sizing;
+use super::safety::Hazard;
+use super::sensitivity::{Assumption, Sensitivity};
+use super::slo::Slo;
+use super::suite::{Suite, TestId};
+use super::target::DrillTarget;
+
+/// Everything that a drill has found out.
+#[derive(Clone, Debug, Serialize)]
+pub struct DrillReport {
+    /// The SLO that the tests were evaluated against.
+    pub slo: Slo,
+    /// The results of the baseline and of each failure test.
+    pub tests: Suite<TestResult>,
+    /// The changes that help, best first.
+    pub recommendations: Vec<Recommendation>,
+    /// All single changes that were tried. Empty if no test fails.
+    pub tried: Vec<Change>,
+    /// The reasons why other changes were not tried.
+    pub hazards: BTreeSet<Hazard>,
+    /// How much stress the fleet tolerates. Empty if that was not determined.
+    pub headroom: Vec<Headroom>,
+    /// The minimum server count, with the best recommendation if there is one. `None` if the search
+    /// was not run.
+    pub min_servers: Option<Sizing>,
+    /// What the drill assumed, and which results depend on it.
+    pub assumptions: Vec<Sensitivity>,
+}
+
+/// Which recommendation fixes or improves the worst test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorstTestRemedy {
+    /// The best recommendation does.
+    Best,
+    /// The best recommendation does not, but the one with this index does.
+    Other(usize),
+    /// The recommendations only help in other tests.
+    NotFound,
+}
+
+impl DrillReport {
+    /// Creates a report that only has the results of the current configuration, and assumptions
+    /// that have not been checked.
+    pub(super) fn new(slo: Slo, tests: Suite<TestResult>, assumptions: Vec<Assumption>) -> Self {
+        Self {
+            slo,
+            tests,
+            recommendations: Vec::new(),
+            tried: Vec::new(),
+            hazards: BTreeSet::new(),
+            headroom: Vec::new(),
+            min_servers: None,
+            assumptions: assumptions
+                .into_iter()
+                .map(Sensitivity::unchecked)
+                .collect(),
+        }
+    }
+
+    /// Returns the result of the current configuration without a fault.
+    pub const fn baseline(&self) -> &Measurement {
+        &self.tests.baseline.current
+    }
+
+    /// Returns the best recommendation, if there is one.
+    pub fn best(&self) -> Option<&Recommendation> {
+        self.recommendations.first()
+    }
+
+    /// Drops all recommendations but the best, together with their results.
+    pub fn keep_only_best(&mut self) {
+        self.recommendations.truncate(1);
+        for result in self.tests.iter_mut() {
+            result.with_changes.truncate(1);
+        }
+    }
+
+    /// Returns the number of tests that fail with the current configuration.
+    pub fn failing_count(&self) -> usize {
+        self.tests.iter().filter(|result| result.fails()).count()
+    }
+
+    /// Returns the tests that `target` requires to pass, and that fail with the current
+    /// configuration.
+    pub fn failing_required_tests(&self, target: &DrillTarget<'_>) -> Vec<&TestResult> {
+        let failing = self.tests.iter().filter(|result| result.fails());
+        failing
+            .filter(|result| target.requires(&result.test))
+            .collect()
+    }
+
+    /// Iterates over all tests, starting with the one in which the current configuration does
+    /// worst. They are ordered by SLO status, then impact, then error rate, then p99 latency.
+    pub fn worst_first(&self) -> impl Iterator<Item = (TestId, &TestResult)> {
+        // Rates that differ by less than 0.01% tie, so that the next metric decides.
+        let basis_points = |rate: f64| (1e4 * rate) as u64;
+        let mut tests: Vec<_> = self.tests.entries().collect();
+        tests.sort_by_key(|(_, TestResult { current, .. })| {
+            let p99_us = (1e3 * current.p99_ms.unwrap_or_default()) as u64;
+            Reverse((
+                current.status,
+                basis_points(current.impact),
+                basis_points(current.error_rate),
+                p99_us,
+            ))
+        });
+        tests.into_iter()
+    }
+
+    /// Iterates over the tests that fail with the current configuration, worst first.
+    pub fn failing_worst_first(&self) -> impl Iterator<Item = &TestResult> {
+        let results = self.worst_first().map(|(_, result)| result);
+        results.filter(|result| result.fails())
+    }
+
+    /// Returns the worst of the tests that fail with the current configuration.
+    pub fn worst_failing(&self) -> Option<&TestResult> {
+        self.failing_worst_first().next()
+    }
+
+    /// Orders reports by the impact of their worst failing test, highest first. Reports without a
+    /// failing test come last.
+    pub fn by_severity(&self, other: &Self) -> std::cmp::Ordering {
+        let impact = |report: &Self| {
+            let worst = report.worst_failing();
+            worst.map_or(f64::NEG_INFINITY, |result| result.current.impact)
+        };
+        impact(other).total_cmp(&impact(self))
+    }
+
+    /// Returns which recommendation helps in the worst test. Returns `None` if there is no
+    /// recommendation or no failing test, or if the baseline is unhealthy.
+    pub fn worst_test_remedy(&self) -> Option<WorstTestRemedy> {
+        if self.recommendations.is_empty() || !self.baseline().is_healthy() {
+            return None;
+        }
+        let (worst, _) = self.worst_first().find(|(_, result)| result.fails())?;
+        let index = self.recommendations.iter().position(|recommendation| {
+            let effect = recommendation.effect_on(worst);
+            matches!(effect, Some(Effect::Fixed | Effect::Improved))
+        });
+        Some(match index {
+            Some(0) => WorstTestRemedy::Best,
+            Some(index) => WorstTestRemedy::Other(index),
+            None => WorstTestRemedy::NotFound,
+        })
+    }
+
+    /// Returns the first recommendation that fixes more tests than the best one, with its index.
+    pub fn broader_fix(&self) -> Option<(usize, &Recommendation)> {
+        let best = self.best()?;
+        let mut recommendations = self.recommendations.iter().enumerate();
+        recommendations.find(|(_, other)| other.fixed.len() > best.fixed.len())
+    }
+
+    /// Iterates over the changes that were tried and are not part of any recommendation.
+    pub fn rejected_changes(&self) -> impl Iterator<Item = &Change> {
+        self.tried.iter().filter(|change| {
+            !self.recommendations.iter().any(|recommendation| {
+                let recommended = &recommendation.change.directives;
+                let mut directives = change.directives.iter();
+                directives.all(|directive| recommended.contains(directive))
+            })
+        })
+    }
+
+    /// Iterates over the assumptions, without the results of checking them.
+    pub fn assumed(&self) -> impl Iterator<Item = &Assumption> {
+        let sensitivities = self.assumptions.iter();
+        sensitivities.map(|sensitivity| &sensitivity.assumption)
+    }
+
+    /// Returns whether the utilization rests on an assumption, so that neither the headroom nor the
+    /// minimum server count can be determined.
+    pub fn is_load_assumed(&self) -> bool {
+        self.assumed()
+            .any(|assumption| matches!(assumption, Assumption::Load { .. }))
+    }
+
+    /// Returns the headroom for additional traffic, if it was determined.
+    pub fn traffic_headroom(&self) -> Option<&Headroom> {
+        let mut headroom = self.headroom.iter();
+        headroom.find(|headroom| headroom.axis.stress != Stress::ServerLoss)
+    }
+
+    /// Returns whether the best recommendation reduces any kind of headroom.
+    pub fn best_reduces_headroom(&self) -> bool {
+        let mut headroom = self.headroom.iter();
+        headroom.any(|headroom| headroom.reduced_by_change().is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::drill::fixtures::{
+        change, default_slo, measured, test_result, with_errors, with_p99,
+    };
+    use crate::drill::measurement::SloStatus;
+
+    fn report(results: impl IntoIterator<Item = TestResult>) -> DrillReport {
+        let baseline = test_result(with_p99(100.0), [with_p99(100.0), with_p99(100.0)]);
+        let tests = std::iter::once(baseline).chain(results).collect();
+        DrillReport::new(default_slo().clone(), tests, Vec::new())
+    }
+
+    #[test]
+    fn tests_are_ordered_by_status_then_impact_then_error_rate_then_latency() {
+        let transient = Measurement {
+            status: SloStatus::TransientViolation,
+            ..with_p99(50.0)
+        };
+        let mostly_unavoidable = Measurement {
+            error_rate: 0.5,
+            ..with_errors(0.005)
+        };
+        let best_first = [
+            with_p99(150.0),
+            with_errors(0.005),
+            mostly_unavoidable,
+            transient,
+            with_errors(0.03),
+            measured(0.02, 400.0),
+        ];
+        let report = report(best_first.map(|current| test_result(current, [])));
+        let mut expected: Vec<TestId> = report.tests.entries().map(|(id, _)| id).collect();
+        expected.reverse();
+        let order: Vec<TestId> = report.worst_first().map(|(id, _)| id).collect();
+        assert_eq!(order, expected);
+        assert_eq!(report.failing_worst_first().count(), 2);
+    }
+
+    #[test]
+    fn the_remedy_for_the_worst_test_is_the_first_change_that_helps_there() {
+        for (error_rates, expected) in [
+            ([0.1, 0.0], WorstTestRemedy::Best),
+            ([0.5, 0.0], WorstTestRemedy::Other(1)),
+            ([0.5, 0.9], WorstTestRemedy::NotFound),
+        ] {
+            let mut report = report([test_result(with_errors(0.5), error_rates.map(with_errors))]);
+            assert_eq!(report.worst_test_remedy(), None);
+            report.recommendations = (0..2)
+                .map(|index| Recommendation::new(change("a"), index, &report.tests))
+                .collect();
+            assert_eq!(report.worst_test_remedy(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn reports_are_ordered_by_their_worst_failing_test() {
+        let [passing, mild, severe] =
+            [0.009, 0.02, 0.5].map(|rate| report([test_result(with_errors(rate), [])]));
+        assert!(severe.by_severity(&mild).is_lt());
+        assert!(mild.by_severity(&passing).is_lt());
+    }
+}

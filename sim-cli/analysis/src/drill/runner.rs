@@ -1,0 +1,225 @@
+//! Simulates tests with changes, evaluates the results, and decides how many replications to run.
+
+use sim_core::config::Accident;
+use sim_core::report::Point;
+
+use super::change::Change;
+use super::error::DrillError;
+use super::measurement::{Measurement, TestResult};
+use super::slo::Slo;
+use super::suite::Suite;
+use super::target::DrillTarget;
+
+/// The replication count for searches, which need many results and rely on no single one.
+pub const SINGLE_RUN: u32 = 1;
+/// A test with at least this many requests starts with a single run.
+const MIN_REQUESTS_FOR_SINGLE_RUN: f64 = 50_000.0;
+/// The replications that a test with fewer requests starts with.
+const DEFAULT_REPLICATIONS: u32 = 3;
+/// The replication counts that a test steps through while its result is inconclusive.
+const REPLICATION_STEPS: [u32; 3] = [DEFAULT_REPLICATIONS, 6, 12];
+
+/// A test to simulate, and the configuration to simulate it with.
+pub struct Case<'a> {
+    /// The failure test.
+    pub test: Accident,
+    /// The configuration.
+    pub change: &'a Change,
+}
+
+/// A search that chooses its next simulations from the results so far.
+pub trait AdaptiveSearch<'a> {
+    /// Returns the cases to simulate next. Once the search is finished, it always returns none.
+    fn next_cases(&mut self) -> Vec<Case<'a>>;
+
+    /// Records the results for the cases that the last call of `next_cases` returned.
+    fn record(&mut self, measurements: Vec<Measurement>);
+}
+
+/// Runs the simulations of a drill and evaluates them against its SLO.
+pub struct Runner<'a> {
+    /// The fleet to simulate.
+    pub target: &'a DrillTarget<'a>,
+    /// The SLO to evaluate the results against.
+    pub slo: Slo,
+}
+
+impl<'a> Runner<'a> {
+    /// Runs each test with the current configuration, with more replications where the result is
+    /// inconclusive. `slo` defaults to the SLO of the scenario.
+    pub fn evaluate_current(
+        target: &'a DrillTarget<'a>,
+        tests: &Suite<&Accident>,
+        slo: Option<&Slo>,
+    ) -> Result<(Self, Suite<TestResult>), DrillError> {
+        let (runner, mut results) = Self::start(target, tests, slo, initial_replications(target))?;
+        runner.add_replications(&mut results, &[])?;
+        Ok((runner, results))
+    }
+
+    /// Runs each test once with the current configuration and the SLO of the scenario.
+    pub fn evaluate_once(
+        target: &'a DrillTarget<'a>,
+        tests: &Suite<&Accident>,
+    ) -> Result<(Self, Suite<TestResult>), DrillError> {
+        Self::start(target, tests, None, SINGLE_RUN)
+    }
+
+    /// Runs the tests and only then creates the runner, because the default SLO depends on the
+    /// result of the baseline.
+    fn start(
+        target: &'a DrillTarget<'a>,
+        tests: &Suite<&Accident>,
+        slo: Option<&Slo>,
+        replications: u32,
+    ) -> Result<(Self, Suite<TestResult>), DrillError> {
+        let cases = tests.iter().map(|test| (*test, &target.builder.current));
+        let points: Suite<Point> = simulate(target, cases, replications)?.into_iter().collect();
+        let slo = slo
+            .cloned()
+            .unwrap_or_else(|| Slo::new(&target.builder.base.objective, &points.baseline));
+        let results = tests
+            .iter()
+            .zip(points.iter())
+            .map(|(test, point)| TestResult {
+                test: (*test).clone(),
+                current: slo.evaluate(point.clone()),
+                with_changes: Vec::new(),
+            })
+            .collect();
+        Ok((Self { target, slo }, results))
+    }
+
+    /// Returns the number of replications that a test starts with.
+    pub fn replications(&self) -> u32 {
+        initial_replications(self.target)
+    }
+
+    /// Runs each test with each change. Returns one row per test, with one result per change.
+    pub fn measure_all(
+        &self,
+        tests: &[&Accident],
+        changes: &[Change],
+        replications: u32,
+    ) -> Result<Vec<Vec<Measurement>>, DrillError> {
+        let cases = tests
+            .iter()
+            .flat_map(|test| changes.iter().map(move |change| (*test, change)));
+        let mut measurements = self.measure(cases, replications)?.into_iter();
+        let next_row = |_| measurements.by_ref().take(changes.len()).collect();
+        Ok(tests.iter().map(next_row).collect())
+    }
+
+    /// Runs each pair of a test and a change, and returns the results in the same order.
+    pub fn measure<'c>(
+        &self,
+        cases: impl Iterator<Item = (&'c Accident, &'c Change)>,
+        replications: u32,
+    ) -> Result<Vec<Measurement>, DrillError> {
+        let points = simulate(self.target, cases, replications)?.into_iter();
+        Ok(points.map(|point| self.slo.evaluate(point)).collect())
+    }
+
+    /// Runs the tests that have an inconclusive result again, with more replications. `changes` are
+    /// the changes that [`TestResult::with_changes`] refers to.
+    pub fn add_replications(
+        &self,
+        results: &mut Suite<TestResult>,
+        changes: &[Change],
+    ) -> Result<(), DrillError> {
+        let current = std::slice::from_ref(&self.target.builder.current);
+        let configurations = [current, changes].concat();
+        for replications in REPLICATION_STEPS {
+            let needs_more = |measurement: &Measurement| {
+                measurement.is_inconclusive && measurement.point.runs.len() < replications as usize
+            };
+            let inconclusive: Vec<&mut TestResult> = results
+                .iter_mut()
+                .filter(|result| result.measurements().any(needs_more))
+                .collect();
+            let tests: Vec<&Accident> = inconclusive.iter().map(|result| &result.test).collect();
+            let rows = self.measure_all(&tests, &configurations, replications)?;
+            for (result, mut row) in inconclusive.into_iter().zip(rows) {
+                result.current = row.remove(0);
+                result.with_changes = row;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs all searches to their end, with one run per case. Their cases are simulated in shared
+    /// batches, because a single search has too few to keep all cores busy.
+    pub fn run_batched(
+        &self,
+        mut searches: Vec<Box<dyn AdaptiveSearch<'_> + '_>>,
+    ) -> Result<(), DrillError> {
+        loop {
+            let cases_by_search: Vec<Vec<Case<'_>>> = searches
+                .iter_mut()
+                .map(|search| search.next_cases())
+                .collect();
+            if cases_by_search.iter().all(Vec::is_empty) {
+                return Ok(());
+            }
+            let batch = cases_by_search.iter().flatten();
+            let batch = batch.map(|case| (&case.test, case.change));
+            let mut measurements = self.measure(batch, SINGLE_RUN)?.into_iter();
+            for (search, cases) in searches.iter_mut().zip(&cases_by_search) {
+                search.record(measurements.by_ref().take(cases.len()).collect());
+            }
+        }
+    }
+}
+
+fn initial_replications(target: &DrillTarget<'_>) -> u32 {
+    if target.builder.requests_per_test < MIN_REQUESTS_FOR_SINGLE_RUN {
+        DEFAULT_REPLICATIONS
+    } else {
+        SINGLE_RUN
+    }
+}
+
+/// Builds and simulates the scenario for each pair of a test and a change.
+fn simulate<'c>(
+    target: &DrillTarget<'_>,
+    cases: impl Iterator<Item = (&'c Accident, &'c Change)>,
+    replications: u32,
+) -> Result<Vec<Point>, DrillError> {
+    let scenarios = cases.map(|(test, change)| match target.builder.build(test, change) {
+        Ok(scenario) => Ok((test.name.clone(), scenario)),
+        Err(errors) => Err(DrillError::InvalidScenario {
+            test: test.name.clone(),
+            errors,
+        }),
+    });
+    target.simulate(scenarios.collect::<Result<_, _>>()?, replications)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::drill::fixtures::{Metrics, with_fake_simulator};
+
+    #[test]
+    fn replications_depend_on_the_request_count_and_on_the_distance_to_the_slo() {
+        // The default test lasts 20 s, and the SLO allows an error rate of 1%.
+        for (rate, error_rate, expected_runs) in [
+            ("2499/s", 0.0, 3),
+            ("2500/s", 0.0, 1),
+            ("2500/s", 0.5, 1),
+            ("2500/s", 0.01, 12),
+        ] {
+            let model = |_: &_, replication: u32| {
+                let noise = [0.001, -0.001][replication as usize % 2];
+                Metrics::errors(f64::max(error_rate + noise, 0.0))
+            };
+            let overrides = [("workload.arrivals.poisson.rate", rate)];
+            let runs = with_fake_simulator(&overrides, &model, |target| {
+                let tests = target.tests().take(1).collect();
+                let (_, results) = Runner::evaluate_current(target, &tests, None).expect("results");
+                results.baseline.current.point.runs.len()
+            });
+            assert_eq!(runs, expected_runs, "{rate}, error rate {error_rate}");
+        }
+    }
+}

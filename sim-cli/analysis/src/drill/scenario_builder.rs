@@ -1,0 +1,382 @@
+//! Builds the scenario that simulates one failure test with one or more configuration changes.
+//!
+//! A test and a change become overrides, as if they were given with `--set`, and the user's
+//! scenario is read again with them. Every derived scenario is therefore validated like a file.
+//!
+//! A run has three phases: a warm-up, the test's faults, and a recovery period. The measurement
+//! covers the last two, or only the recovery period if the test says `counts = "after"`.
+
+use bench_harness::error::Checked;
+use sim_core::base::time::{Nanos, SECOND};
+use sim_core::config::{
+    Accident, DrillConfig, FOR_ALL, FaultKind, OF_BALANCERS, PolicyConfig, Scenario, is_below,
+    stated, states_tokens,
+};
+use sim_core::document::Node;
+use sim_core::document::tables::lay;
+use sim_core::document::toml_tree::name;
+use sim_core::document::units::{format_duration, parse_duration};
+use toml::{Table, Value};
+
+use super::change::{Change, flatten};
+use super::remediations::catalog;
+use crate::scenario::Overrides;
+
+/// The warm-up before the first fault. Queues have reached their normal length by then.
+const WARMUP_NS: Nanos = 3 * SECOND;
+/// The longest extra warm-up for filling server caches, in seconds.
+const MAX_CACHE_WARMUP_S: f64 = 60.0;
+/// The default duration of a test's faults.
+const DEFAULT_TEST_NS: Nanos = 20 * SECOND;
+/// The time that is simulated after the faults have ended.
+const RECOVERY_NS: Nanos = 5 * SECOND;
+/// The fewest requests that a test should see. For a fleet with less traffic, it lasts longer.
+const MIN_REQUESTS: f64 = 1_000.0;
+/// The largest factor by which tests are made longer.
+const MAX_TIME_SCALE: u64 = 1_000;
+
+/// The scenario key under which dependencies are declared.
+pub const DEPENDENCIES_KEY: &str = "fleet";
+/// The system name for lbsim's generic policies, which model no particular proxy.
+pub const GENERIC_SYSTEM: &str = "lbsim";
+
+/// Reads the user's scenario with the given overrides.
+pub type ReadScenario<'a> = dyn Fn(&Overrides) -> Checked<Scenario> + 'a;
+
+/// Derives the scenarios of a drill from the user's scenario.
+pub struct ScenarioBuilder<'a> {
+    /// The user's scenario, with the user's overrides.
+    pub base: Scenario,
+    /// The proxy that the current policy models, such as `haproxy`, or `lbsim` for a generic
+    /// policy.
+    pub system: &'static str,
+    /// The current configuration: the first policy of the scenario, with nothing changed.
+    pub current: Change,
+    /// The approximate number of requests that arrive during a test.
+    pub requests_per_test: f64,
+    /// The keys that the user has stated, without defaults.
+    pub(super) stated: Node,
+    /// The factor by which all durations are stretched for a fleet with few or slow requests.
+    pub(super) time_scale: u64,
+    read: &'a ReadScenario<'a>,
+    user_overrides: Vec<(String, String)>,
+    /// The keys that the user has stated in the table of the current policy.
+    current_policy_table: Table,
+    /// Whether health checks send requests, either currently or with a change from the catalog.
+    may_have_request_checks: bool,
+}
+
+/// The settings of a change, split by where they go in a scenario.
+struct SplitSettings {
+    /// The settings that go in `[policy.NAME]`.
+    policy: Table,
+    /// The settings that go at the top level, where they affect all policies.
+    scenario: Table,
+}
+
+impl<'a> ScenarioBuilder<'a> {
+    /// Reads the scenario. `text` is the TOML that `read` parses.
+    pub(super) fn new(
+        text: &str,
+        overrides: &Overrides,
+        read: &'a ReadScenario<'a>,
+    ) -> Checked<Self> {
+        let base = read(overrides)?;
+        let system = system_name(&base);
+        let policy_name = base.policies[0].name();
+        let stated = stated(text, overrides);
+        let policy_node = stated.get("policy").and_then(|all| all.get(policy_name));
+        let current_policy_table = policy_node.and_then(|node| {
+            let value: Value = node.value.to_string().parse().ok()?;
+            value.as_table().cloned()
+        });
+
+        let default_test_s = (DEFAULT_TEST_NS / SECOND) as f64;
+        let unscaled_requests = default_test_s * base.offered_per_s().unwrap_or(MIN_REQUESTS);
+        let needed_scale = (MIN_REQUESTS / unscaled_requests).max(base.service_ns_mean() / 1e9);
+        let time_scale = if needed_scale.is_finite() {
+            (needed_scale.ceil() as u64).clamp(1, MAX_TIME_SCALE)
+        } else {
+            1
+        };
+
+        let current_checks = base.balancer(0).health.health_checks;
+        let may_have_request_checks = current_checks.is_some_and(|checks| checks.are_requests())
+            || catalog(system, &[]).iter().any(|remediation| {
+                let checks = remediation.change.settings.get("health_checks");
+                checks.and_then(|checks| checks.get("kind")?.as_str()) == Some("request")
+            });
+        Ok(Self {
+            system,
+            current: Change {
+                name: policy_name.to_owned(),
+                ..Change::default()
+            },
+            requests_per_test: unscaled_requests * time_scale as f64,
+            stated,
+            time_scale,
+            read,
+            user_overrides: overrides.to_vec(),
+            current_policy_table: current_policy_table.unwrap_or_default(),
+            may_have_request_checks,
+            base,
+        })
+    }
+
+    /// Returns the simulated time at which the faults of a test begin.
+    pub fn fault_start_ns(&self) -> Nanos {
+        let cache_warmup_s = self.base.memory_fills_s().clamp(0.0, MAX_CACHE_WARMUP_S);
+        WARMUP_NS * self.time_scale + cache_warmup_s.ceil() as Nanos * SECOND
+    }
+
+    /// Creates an unnamed test of the default duration. `traffic` multiplies the request rate.
+    pub(super) fn new_test(&self, faults: Vec<Table>, traffic: f64) -> Accident {
+        self.fit_duration(Accident {
+            faults,
+            traffic,
+            ..Accident::calm(DEFAULT_TEST_NS)
+        })
+    }
+
+    /// Makes a built-in test last as long as this fleet needs.
+    pub(super) fn fit_duration(&self, mut test: Accident) -> Accident {
+        test.lasts_ns = test.lasts_ns.saturating_mul(self.time_scale);
+        if !test.faults.is_empty() && !test.counts_after {
+            // The fault must outlast its detection, or the health checks would have no effect.
+            let checks = self.base.balancer(0).health.health_checks;
+            let detection_ns = checks.and_then(|checks| checks.noticed_within_ns());
+            test.lasts_ns = test.lasts_ns.max(detection_ns.unwrap_or(0) / 2 * 3);
+        }
+        test
+    }
+
+    /// Builds the scenario for `test` with `change` as its only policy.
+    pub fn build(&self, test: &Accident, change: &Change) -> Checked<Scenario> {
+        self.build_side_by_side(test, std::slice::from_ref(change))
+    }
+
+    /// Builds a short scenario without faults, to find out whether `change` is valid.
+    pub(super) fn build_without_fault(&self, change: &Change) -> Checked<Scenario> {
+        self.build(&Accident::calm(SECOND), change)
+    }
+
+    /// Returns whether `change` can be simulated in one scenario with the current configuration.
+    pub fn can_run_beside_current(&self, change: &Change) -> bool {
+        self.split_settings(change).scenario.is_empty() && self.base.behind.is_empty()
+    }
+
+    /// Builds the scenario for `test` with one policy for each of `changes`.
+    pub fn build_side_by_side(&self, test: &Accident, changes: &[Change]) -> Checked<Scenario> {
+        let mut scenario = (self.read)(&self.overrides(test, changes))?;
+        scenario.chaos = None;
+        // Clear what does not affect the runs, so that equivalent scenarios compare as equal.
+        scenario.expect = Vec::new();
+        scenario.objective = Vec::new();
+        scenario.drill = DrillConfig::default();
+        for fault in &mut scenario.faults {
+            if let FaultKind::FailFast { passes_checks, .. } = &mut fault.kind {
+                *passes_checks &= self.may_have_request_checks;
+            }
+        }
+        Ok(scenario)
+    }
+
+    /// Returns the overrides that turn the user's scenario into `test`, with one policy for each of
+    /// `changes`. Later overrides take precedence.
+    pub fn overrides(&self, test: &Accident, changes: &[Change]) -> Vec<(String, String)> {
+        let mut overrides = self.user_overrides.clone();
+        overrides.push(("policy".to_owned(), self.policies_toml(changes)));
+        overrides.extend(self.timeline_overrides(test));
+        overrides.extend(self.fault_overrides(test));
+        let workload = &self.base.workload;
+        let keeps_trace = states_tokens(&workload.arrivals);
+        if workload.keys.is_none() && workload.asks_for_keys() && !keeps_trace {
+            // Poisson arrivals replace the trace, which was also the source of the request keys.
+            let keys = "{ zipf = { count = 10000, exponent = 1.0 } }";
+            overrides.push(("workload.keys".to_owned(), keys.to_owned()));
+        }
+        for change in changes {
+            overrides.extend(flatten(&self.split_settings(change).scenario));
+        }
+        overrides.extend(self.autoscaler_overrides(test));
+        for (key, value) in &test.settings {
+            let is_proxy_setting = self.system != GENERIC_SYSTEM
+                && is_below(key, &OF_BALANCERS)
+                && !FOR_ALL.contains(key);
+            if is_proxy_setting {
+                // A key in `[policy.NAME]` takes precedence over the same key at the top level.
+                for change in changes {
+                    let key = format!("policy.{}.{key}", name(&change.name));
+                    overrides.push((key, value.clone()));
+                }
+            } else {
+                overrides.push((key.clone(), value.clone()));
+            }
+        }
+        overrides
+    }
+
+    /// Returns the overrides for the traffic, the duration and the measurement window.
+    fn timeline_overrides(&self, test: &Accident) -> [(String, String); 4] {
+        let fault_start_ns = self.fault_start_ns();
+        let fault_end_ns = fault_start_ns.saturating_add(test.lasts_ns);
+        let (window_start_ns, recovery_ns) = match (test.counts_after, &test.fleet) {
+            (false, _) => {
+                let lead_ns = measurement_lead_ns(&self.base);
+                (fault_start_ns.saturating_sub(lead_ns), RECOVERY_NS)
+            }
+            (true, None) => (fault_end_ns, DEFAULT_TEST_NS),
+            // Retries in several tiers can sustain the outage of a dependency indefinitely.
+            (true, Some(_)) => (fault_end_ns, 3 * DEFAULT_TEST_NS),
+        };
+        let end_ns = fault_end_ns.saturating_add(recovery_ns * self.time_scale);
+        let duration = |ns| Value::from(format_duration(ns)).to_string();
+        let arrivals = self
+            .base
+            .busier(test.traffic, fault_start_ns, test.lasts_ns);
+        [
+            ("workload.arrivals", arrivals),
+            ("duration", duration(end_ns)),
+            ("warmup", duration(window_start_ns)),
+            ("target", "{}".to_owned()),
+        ]
+        .map(|(key, value)| (key.to_owned(), value))
+    }
+
+    /// Returns the overrides that replace the user's faults in all tiers with those of `test`.
+    fn fault_overrides(&self, test: &Accident) -> Vec<(String, String)> {
+        let no_faults = |prefix: &str| (format!("{prefix}faults"), "[]".to_owned());
+        let mut overrides = vec![no_faults("")];
+        for dependency in &self.base.behind {
+            if !dependency.scenario.is_calm() {
+                overrides.push(no_faults(&key_prefix(Some(&dependency.name))));
+            }
+        }
+        let faults = schedule_faults(&test.faults, self.fault_start_ns(), test.lasts_ns);
+        let key = format!("{}faults", key_prefix(test.fleet.as_deref()));
+        overrides.push((key, Value::from(faults).to_string()));
+        overrides
+    }
+
+    /// Returns the overrides that turn off autoscaling in a tier that `test` restarts. An
+    /// autoscaler could otherwise remove a server while it restarts.
+    fn autoscaler_overrides(&self, test: &Accident) -> Vec<(String, String)> {
+        if !has_restart(test) {
+            return Vec::new();
+        }
+        let mut dependencies = self.base.behind.iter();
+        let dependency = dependencies.find(|tier| test.fleet.as_ref() == Some(&tier.name));
+        let groups = dependency.map_or(&self.base.servers, |tier| &tier.scenario.servers);
+        let prefix = key_prefix(test.fleet.as_deref());
+        let turn_off = |index| {
+            let key = format!("{prefix}servers.{index}.autoscale");
+            (key, "\"off\"".to_owned())
+        };
+        (0..groups.len())
+            .filter(|index| groups[*index].autoscale.is_some())
+            .map(turn_off)
+            .collect()
+    }
+
+    /// Returns the value of the `policy` key, with one table for each of `changes`.
+    fn policies_toml(&self, changes: &[Change]) -> String {
+        // The text is joined by hand, because a `toml::Table` would sort the policies by name.
+        let entries = changes.iter().map(|change| {
+            let table = Value::Table(self.policy_table(change));
+            format!("{} = {table}", name(&change.name))
+        });
+        format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
+    }
+
+    /// Returns the `[policy.NAME]` table for `change`. If the change switches to another policy,
+    /// the parameters that only the current policy has are dropped.
+    fn policy_table(&self, change: &Change) -> Table {
+        let current_kind = self.base.policies[0].kind();
+        let kind = change.new_policy().unwrap_or(current_kind);
+        let parameters = PolicyConfig::called(kind)
+            .map(|policy| policy.listed())
+            .unwrap_or_default();
+        let is_accepted = |key: &str| {
+            OF_BALANCERS.contains(&key)
+                || ["version", "plain"].contains(&key)
+                || parameters
+                    .iter()
+                    .any(|parameter| parameter.path.rsplit('.').next() == Some(key))
+        };
+        let mut table = self.current_policy_table.clone();
+        table.retain(|key, _| kind == current_kind || is_accepted(key));
+        lay(&mut table, self.split_settings(change).policy);
+        table.insert("of".to_owned(), kind.into());
+        table
+    }
+
+    fn split_settings(&self, change: &Change) -> SplitSettings {
+        let is_policy_setting = |(key, _): &(String, Value)| match key.as_str() {
+            "of" => true,
+            "servers" | DEPENDENCIES_KEY => false,
+            _ => self.system != GENERIC_SYSTEM,
+        };
+        let settings = change.settings.clone().into_iter();
+        let (policy, scenario) = settings.partition(is_policy_setting);
+        SplitSettings { policy, scenario }
+    }
+}
+
+/// Returns the name of the proxy that the first policy of `tier` models, or [`GENERIC_SYSTEM`].
+pub fn system_name(tier: &Scenario) -> &'static str {
+    let system = tier.policies[0].system();
+    system.map_or(GENERIC_SYSTEM, |(system, _)| system.name)
+}
+
+/// Formats a number for each zone as the value of an override. The zones keep their order.
+pub fn zone_table<'z>(zones: impl IntoIterator<Item = (&'z str, u64)>) -> String {
+    let entries = zones
+        .into_iter()
+        .map(|(zone, number)| format!("{zone:?} = {number}"));
+    format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
+}
+
+/// Returns whether `test` restarts servers.
+pub fn has_restart(test: &Accident) -> bool {
+    test.kinds()
+        .any(|kind| matches!(kind, FaultKind::Restart { .. }))
+}
+
+/// Returns how long before the fault the measurement starts. It is nonzero if requests take more
+/// than a second, because a fault then hits many requests that arrived before it.
+pub fn measurement_lead_ns(scenario: &Scenario) -> Nanos {
+    let service_ns = scenario.service_ns_mean() as Nanos;
+    if service_ns > SECOND { service_ns } else { 0 }
+}
+
+/// Returns the prefix of the scenario keys of a dependency. It is empty for the front tier.
+fn key_prefix(dependency: Option<&str>) -> String {
+    dependency.map_or_else(String::new, |dependency| {
+        format!("{DEPENDENCIES_KEY}.{}.", name(dependency))
+    })
+}
+
+/// Converts the times of a test's faults, which are relative to `start_ns`, to absolute times. A
+/// fault that can have a duration but states none lasts until the end of the test.
+fn schedule_faults(faults: &[Table], start_ns: Nanos, test_duration_ns: Nanos) -> Vec<Table> {
+    let mut faults = faults.to_vec();
+    for fault in &mut faults {
+        let offset = fault
+            .get("at")
+            .map_or(Ok(0), |at| parse_duration(at.as_str().unwrap_or("")));
+        // An invalid time is left as it is, and reported when the scenario is read.
+        let Ok(offset_ns) = offset else { continue };
+        let kind = fault
+            .keys()
+            .find(|key| !["at", "for"].contains(&key.as_str()))
+            .and_then(|key| FaultKind::named(key));
+        let takes_duration = kind.is_some_and(|kind| kind.undone_by().is_none());
+        if takes_duration && !fault.contains_key("for") {
+            let remaining_ns = test_duration_ns.saturating_sub(offset_ns);
+            fault.insert("for".to_owned(), format_duration(remaining_ns).into());
+        }
+        let at_ns = start_ns.saturating_add(offset_ns);
+        fault.insert("at".to_owned(), format_duration(at_ns).into());
+    }
+    faults
+}

@@ -1,0 +1,307 @@
+//! The service level objective (SLO) of a drill, and the evaluation of results against it.
+
+use bench_harness::simulate::is_without_failures;
+use serde::Serialize;
+use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::config::{Expectation, Fault, FaultKind, Scenario};
+use sim_core::model::result::RunResult;
+use sim_core::report::trouble::{Limits, trouble_ns};
+use sim_core::report::{MetricId, MetricRef, Point};
+
+use super::measurement::{Measurement, SloStatus};
+use super::scenario_builder::measurement_lead_ns;
+use crate::assertions::{self, meets};
+use crate::comparison::default_latency_metric;
+
+/// The error rate that the default SLO allows.
+const DEFAULT_MAX_ERROR_RATE: f64 = 0.01;
+/// The p99 latency that the default SLO allows, as a multiple of the baseline's.
+const DEFAULT_MAX_P99_FACTOR: f64 = 2.0;
+/// A test is an outage if its unavoidable error rate is higher than this.
+const OUTAGE_ERROR_RATE: f64 = 0.1;
+/// A single run has no confidence interval. It is inconclusive within this fraction of a bound.
+const SINGLE_RUN_UNCERTAINTY: f64 = 0.3;
+/// The fraction of requests that are slower than the p99 latency.
+const P99_TAIL: f64 = 0.01;
+/// The ratio of the p99 latency to its bound at which the impact stops growing.
+const MAX_P99_RATIO: f64 = 10.0;
+/// The time that health checks with a one-second interval take to notice the end of an outage.
+const RECOVERY_DETECTION_NS: Nanos = SECOND;
+
+/// Where the bounds of an [`Slo`] come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum SloSource {
+    /// The `[objective]` table of the scenario.
+    Configured,
+    /// The default error rate, and the scenario's goal for the time to first token.
+    FirstTokenGoal,
+    /// The default error rate, and a multiple of the baseline's p99 latency.
+    Baseline,
+}
+
+/// The bounds that the metrics of a failure test must stay within.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Slo {
+    /// The bounds, all of which must be met.
+    pub bounds: Vec<Expectation>,
+    /// Where the bounds come from.
+    pub source: SloSource,
+    /// The bound on the metric that [`p99_ms`] returns, or infinity.
+    #[serde(skip)]
+    max_p99_ms: f64,
+    /// The bounds that can be checked for each second of a run.
+    #[serde(skip)]
+    interval_limits: Limits,
+    /// Whether queues grow even at baseline. A latency bound derived from such a baseline says
+    /// little, so a test then also has to reach a steady state to pass.
+    #[serde(skip)]
+    is_baseline_unstable: bool,
+}
+
+impl Slo {
+    /// Creates an SLO with the `configured` bounds. If there are none, derives default bounds from
+    /// the result of the current configuration at `baseline`.
+    pub(super) fn new(configured: &[Expectation], baseline: &Point) -> Self {
+        let latency_metric = default_latency_metric(&baseline.scenario);
+        let default_bounds = |max_p99_ms: f64| {
+            let bound = |metric: MetricRef<'_>, comparison, bound| Expectation {
+                policy: None,
+                metric: metric.to_string(),
+                comparison,
+                bound,
+            };
+            vec![
+                bound(
+                    MetricId::SuccessRate.into(),
+                    ">=",
+                    1.0 - DEFAULT_MAX_ERROR_RATE,
+                ),
+                bound(latency_metric, "<=", max_p99_ms),
+            ]
+        };
+        let (source, bounds) = if !configured.is_empty() {
+            (SloSource::Configured, configured.to_vec())
+        } else if let Some(goal_ms) = first_token_goal_ms(&baseline.scenario) {
+            (SloSource::FirstTokenGoal, default_bounds(goal_ms))
+        } else {
+            let baseline_ms = p99_ms(baseline).unwrap_or(f64::INFINITY);
+            let max_p99_ms = round_up_to_two_digits(DEFAULT_MAX_P99_FACTOR * baseline_ms);
+            (SloSource::Baseline, default_bounds(max_p99_ms))
+        };
+
+        let limit = |metric: MetricRef<'_>| {
+            let applies = |bound: &&Expectation| MetricRef::parse(&bound.metric) == Some(metric);
+            bounds.iter().find(applies).map(|bound| bound.bound)
+        };
+        Self {
+            max_p99_ms: limit(latency_metric).unwrap_or(f64::INFINITY),
+            interval_limits: Limits {
+                failed_share: limit(MetricId::SuccessRate.into())
+                    .map_or(1.0, |success_rate| 1.0 - success_rate),
+                // The time series has the latency of whole responses, but no time to first token.
+                p99_ns: limit(MetricId::LatencyMsP99.into())
+                    .map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
+            },
+            is_baseline_unstable: !baseline.is_steady(),
+            bounds,
+            source,
+        }
+    }
+
+    /// Evaluates the simulation results of one configuration in one test.
+    pub(super) fn evaluate(&self, point: Point) -> Measurement {
+        let unavoidable = unavoidable_error_rate(&point.scenario);
+        let violation_ns = self.violation_ns(&point, unavoidable);
+        let is_met = |bound| meets(bound, adjusted_mean(bound, &point, unavoidable));
+        let keeps_growing = self.is_baseline_unstable && !point.is_steady();
+        let status = if !self.bounds.iter().all(is_met) || keeps_growing {
+            SloStatus::Violated
+        } else if violation_ns > 0 {
+            SloStatus::TransientViolation
+        } else {
+            SloStatus::Met
+        };
+
+        let (error_rate, p99_ms) = (error_rate(&point), p99_ms(&point));
+        let late_rate = self.late_rate(&point);
+        let p99_ratio = self.p99_ratio(p99_ms);
+        let slow_rate = if p99_ratio > 1.0 {
+            // Without a count of the late requests, the tail is weighted by how late it is.
+            late_rate.unwrap_or(P99_TAIL * p99_ratio.min(MAX_P99_RATIO))
+        } else {
+            0.0
+        };
+        Measurement {
+            status,
+            is_inconclusive: self
+                .bounds
+                .iter()
+                .any(|bound| is_near_bound(bound, &point, unavoidable)),
+            error_rate,
+            unavoidable_error_rate: unavoidable,
+            p99_ms,
+            mean_ms: point.mean(MetricId::LatencyMsMean),
+            late_rate,
+            violation_ns,
+            impact: (error_rate - unavoidable).max(0.0) + slow_rate,
+            point,
+        }
+    }
+
+    /// Returns whether no load balancer setting can improve a result: every request that reached a
+    /// load balancer succeeded on its first attempt, and the p99 latency is within its bound.
+    ///
+    /// Always false for a configured SLO, which may bound other metrics.
+    pub(super) fn is_unfixable_by_proxy(&self, measurement: &Measurement) -> bool {
+        measurement.point.details().all(is_without_failures)
+            && self.p99_ratio(measurement.p99_ms) <= 1.0
+            && self.source != SloSource::Configured
+            && !self.is_baseline_unstable
+    }
+
+    /// Returns a p99 latency as a multiple of its bound, or 0 if the latency is unknown.
+    pub(super) fn p99_ratio(&self, p99_ms: Option<f64>) -> f64 {
+        p99_ms.map_or(0.0, |ms| ms / self.max_p99_ms)
+    }
+
+    /// Returns the fraction of LLM requests whose first token is late. Once 1% of the requests are
+    /// stuck, the p99 no longer shows how many are.
+    fn late_rate(&self, point: &Point) -> Option<f64> {
+        point.scenario.workload.tokens?;
+        let late_rate = |run: &RunResult| {
+            // If there are several kinds of request, the default kind comes last.
+            let first_token = run
+                .kinds
+                .last()
+                .map_or(&run.first_token, |kind| &kind.first_token);
+            Some(first_token.share_above((self.max_p99_ms * MILLISECOND as f64) as Nanos))
+        };
+        Some(point.estimate_of(late_rate)?.mean)
+    }
+
+    /// Returns the time from the start of the fault to the end of the last violation, or 0.
+    fn violation_ns(&self, point: &Point, unavoidable_error_rate: f64) -> Nanos {
+        let runs: Vec<&RunResult> = point.details().collect();
+        let limits = Limits {
+            // Within a single second, chance can double the unavoidable errors.
+            failed_share: self.interval_limits.failed_share + 2.0 * unavoidable_error_rate,
+            ..self.interval_limits
+        };
+        trouble_ns(&point.scenario, &runs, limits)
+            .saturating_sub(measurement_lead_ns(&point.scenario))
+    }
+}
+
+/// Returns the fraction of requests that failed, or 1 if there are no results.
+pub fn error_rate(point: &Point) -> f64 {
+    point
+        .mean(MetricId::SuccessRate)
+        .map_or(1.0, |success_rate| 1.0 - success_rate)
+}
+
+/// Returns the p99 latency, or the p99 time to first token for an LLM.
+pub fn p99_ms(point: &Point) -> Option<f64> {
+    point.mean(default_latency_metric(&point.scenario))
+}
+
+/// Returns whether a test with this unavoidable error rate is an outage of the whole fleet.
+pub fn is_outage(unavoidable_error_rate: f64) -> bool {
+    unavoidable_error_rate > OUTAGE_ERROR_RATE
+}
+
+/// Returns whether `bound` applies to the success rate.
+pub fn bounds_success_rate(bound: &Expectation) -> bool {
+    MetricRef::parse(&bound.metric) == Some(MetricId::SuccessRate.into())
+}
+
+/// Returns the mean of the metric that `bound` applies to. Unavoidable errors count as successes.
+pub fn adjusted_mean(
+    bound: &Expectation,
+    point: &Point,
+    unavoidable_error_rate: f64,
+) -> Option<f64> {
+    let mean = assertions::mean(bound, point)?;
+    Some(if bounds_success_rate(bound) {
+        mean + unavoidable_error_rate
+    } else {
+        mean
+    })
+}
+
+/// Returns whether `bound` lies inside the confidence interval of its metric. For a single run, the
+/// width of the interval is estimated.
+fn is_near_bound(bound: &Expectation, point: &Point, unavoidable: f64) -> bool {
+    let Some(estimate) = assertions::estimate(bound, point) else {
+        return false;
+    };
+    let (threshold, single_run_width) = if bounds_success_rate(bound) {
+        let unavoidable_width = if is_outage(unavoidable) {
+            // Injected errors are binomial, so three standard deviations cover them.
+            let requests = point.mean(MetricId::Arrived).unwrap_or(1.0);
+            3.0 * (unavoidable * (1.0 - unavoidable) / requests).sqrt()
+        } else {
+            // A low rate may be mostly detection time, which is only roughly known.
+            SINGLE_RUN_UNCERTAINTY * unavoidable
+        };
+        let error_budget = 1.0 - bound.bound;
+        (
+            bound.bound - unavoidable,
+            SINGLE_RUN_UNCERTAINTY * error_budget + unavoidable_width,
+        )
+    } else {
+        (bound.bound, SINGLE_RUN_UNCERTAINTY * bound.bound.abs())
+    };
+    (estimate.mean - threshold).abs() < estimate.half_width.unwrap_or(single_run_width)
+}
+
+fn round_up_to_two_digits(value: f64) -> f64 {
+    let step = 10_f64.powi(value.max(1e-3).log10().floor() as i32 - 1);
+    (value / step).ceil() * step
+}
+
+fn first_token_goal_ms(scenario: &Scenario) -> Option<f64> {
+    Some(scenario.workload.goals?.first_token_ns? as f64 / MILLISECOND as f64)
+}
+
+/// Returns the fraction of client requests that fail because a fault hits all servers of a tier.
+fn unavoidable_error_rate(front: &Scenario) -> f64 {
+    let from_dependencies = front.behind.iter().map(|dependency| {
+        let tier = &dependency.scenario;
+        let calling_fraction = (tier.arrivals_per_s() / front.arrivals_per_s()).min(1.0);
+        calling_fraction * tier_unavoidable_error_rate(tier)
+    });
+    from_dependencies.fold(tier_unavoidable_error_rate(front), f64::max)
+}
+
+/// Returns the fraction of one tier's measured requests that fail because a fault hits all of its
+/// servers. Only the worst fault counts.
+fn tier_unavoidable_error_rate(tier: &Scenario) -> f64 {
+    let window_ns = (tier.duration_ns - tier.warmup_ns) as f64;
+    let error_rate = |(index, fault): (usize, &Fault)| {
+        let failing_fraction = match fault.kind {
+            FaultKind::FailFast { share, .. } => share,
+            FaultKind::Crash { .. } => 1.0,
+            _ => return None,
+        };
+        let end_ns = fault
+            .for_ns
+            .map_or(tier.duration_ns, |for_ns| fault.at_ns + for_ns);
+        let overlap_ns = end_ns
+            .min(tier.duration_ns)
+            .saturating_sub(fault.at_ns.max(tier.warmup_ns));
+        let detection_ns = if failing_fraction < 1.0 {
+            0
+        } else {
+            RECOVERY_DETECTION_NS
+        };
+        let lost_ns = failing_fraction * overlap_ns as f64 + detection_ns as f64;
+        fault
+            .hits_all(tier, index)
+            .then_some((lost_ns / window_ns).min(1.0))
+    };
+    let error_rates = tier.faults.iter().enumerate().filter_map(error_rate);
+    error_rates.fold(0.0, f64::max)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,188 @@
+//! Checks each rule of the SLO evaluation on both sides of its threshold. The default SLO of the
+//! fixtures allows 1% errors and a p99 latency of 200 ms.
+
+use super::*;
+use crate::drill::fixtures::{Metrics, default_slo, measured, point, scenario};
+
+/// A fault with which all servers fail half of their requests for 4 of the 10 measured seconds.
+const HALF_FAIL: (&str, &str) = (
+    "faults",
+    "[{ at = '1s', for = '4s', fail_fast = { servers = '100%', share = 0.5 } }]",
+);
+
+fn assert_near(actual: f64, expected: f64) {
+    assert!((actual - expected).abs() < 1e-9, "{actual} != {expected}");
+}
+
+fn configured_slo(key: &str, bound: &str, baseline: Metrics) -> Slo {
+    let baseline = baseline.point_in(&[(key, bound)]);
+    Slo::new(&baseline.scenario.objective, &baseline)
+}
+
+#[test]
+fn the_default_latency_bound_is_twice_the_baseline_rounded_up_to_two_digits() {
+    for (baseline_ms, expected_ms) in [(100.0, 200.0), (100.1, 210.0), (4.04, 8.1)] {
+        let slo = Slo::new(&[], &Metrics::new(0.0, baseline_ms).point_in(&[]));
+        assert_eq!(slo.source, SloSource::Baseline);
+        assert_near(slo.max_p99_ms, expected_ms);
+    }
+}
+
+#[test]
+fn a_configured_slo_replaces_both_default_bounds() {
+    let slo = configured_slo("objective.latency_ms_mean", "'<= 60'", Metrics::default());
+    let status = |metrics: Metrics| slo.evaluate(metrics.point_in(&[])).status;
+    assert_eq!(status(Metrics::new(0.5, 900.0)), SloStatus::Met);
+    let slow = Metrics {
+        mean_ms: 61.0,
+        ..Metrics::default()
+    };
+    assert_eq!(status(slow), SloStatus::Violated);
+}
+
+#[test]
+fn a_test_fails_just_beyond_either_bound() {
+    for (error_rate, p99_ms, expected) in [
+        (0.01, 200.0, SloStatus::Met),
+        (0.0101, 100.0, SloStatus::Violated),
+        (0.0, 200.1, SloStatus::Violated),
+    ] {
+        let status = measured(error_rate, p99_ms).status;
+        assert_eq!(status, expected, "{error_rate}, {p99_ms} ms");
+    }
+}
+
+#[test]
+fn a_violation_of_some_seconds_is_transient() {
+    let metrics = Metrics {
+        slow_seconds: 2,
+        ..Metrics::default()
+    };
+    let measurement = default_slo().evaluate(metrics.point_in(&[]));
+    assert_eq!(measurement.status, SloStatus::TransientViolation);
+    assert_eq!(measurement.violation_ns, 2 * SECOND);
+    assert!(!measurement.fails());
+}
+
+#[test]
+fn a_steady_state_is_required_only_if_the_baseline_has_none() {
+    let overloaded = Metrics {
+        is_overloaded: true,
+        ..Metrics::errors(0.02)
+    };
+    for (baseline, result, expected) in [
+        (Metrics::default(), overloaded, SloStatus::Met),
+        (overloaded, overloaded, SloStatus::Violated),
+        (overloaded, Metrics::errors(0.02), SloStatus::Met),
+    ] {
+        let slo = configured_slo("objective.success_rate", "'>= 0.9'", baseline);
+        assert_eq!(slo.evaluate(result.point_in(&[])).status, expected);
+    }
+}
+
+#[test]
+fn only_faults_that_hit_all_servers_cause_unavoidable_errors() {
+    for (fault, expected) in [
+        ("fail_fast = { servers = '100%', share = 0.5 }", 0.2),
+        ("fail_fast = { servers = '0..9' }", 0.0),
+        ("slow = { servers = '100%', factor = 10 }", 0.0),
+        // After a total outage, health checks need one more second.
+        ("fail_fast = { servers = '100%' }", 0.5),
+        ("crash = { servers = '100%' }", 0.5),
+    ] {
+        let faults = format!("[{{ at = '1s', for = '4s', {fault} }}]");
+        let rate = unavoidable_error_rate(&scenario(&[("faults", &faults)]));
+        assert_near(rate, expected);
+    }
+    let partly_in_warmup = scenario(&[HALF_FAIL, ("warmup", "2s")]);
+    assert_near(unavoidable_error_rate(&partly_in_warmup), 0.5 * 3.0 / 8.0);
+    assert!(!is_outage(0.1) && is_outage(0.101));
+}
+
+#[test]
+fn unavoidable_errors_count_neither_against_the_slo_nor_as_impact() {
+    for (error_rate, fails, impact) in [
+        (0.1, false, 0.0),
+        (0.209, false, 0.009),
+        (0.211, true, 0.011),
+    ] {
+        let point = Metrics::errors(error_rate).point_in(&[HALF_FAIL]);
+        let measurement = default_slo().evaluate(point);
+        assert_eq!(measurement.fails(), fails, "{error_rate}");
+        assert_near(measurement.impact, impact);
+    }
+}
+
+#[test]
+fn a_p99_beyond_its_bound_adds_to_the_impact_up_to_a_cap() {
+    for (error_rate, p99_ms, expected) in [
+        (0.3, 200.0, 0.3),
+        (0.0, 202.0, 0.0101),
+        (0.3, 400.0, 0.32),
+        (0.0, 2_000.0, 0.1),
+        (0.0, 9_000.0, 0.1),
+    ] {
+        assert_near(measured(error_rate, p99_ms).impact, expected);
+    }
+}
+
+#[test]
+fn a_single_run_is_inconclusive_within_30_percent_of_a_bound() {
+    for (error_rate, p99_ms, expected) in [
+        (0.0069, 100.0, false),
+        (0.0071, 100.0, true),
+        (0.0129, 100.0, true),
+        (0.0131, 100.0, false),
+        (0.0, 139.0, false),
+        (0.0, 141.0, true),
+        (0.0, 259.0, true),
+        (0.0, 261.0, false),
+    ] {
+        let is_inconclusive = measured(error_rate, p99_ms).is_inconclusive;
+        assert_eq!(is_inconclusive, expected, "{error_rate}, {p99_ms} ms");
+    }
+}
+
+#[test]
+fn unavoidable_errors_widen_the_inconclusive_range() {
+    let few_fail = (
+        "faults",
+        "[{ at = '1s', for = '4s', fail_fast = { servers = '100%', share = 0.1 } }]",
+    );
+    for (fault, error_rate, expected) in [
+        // The bound moves to 21%. Three standard deviations add 1.2 points to the usual 0.3.
+        (HALF_FAIL, 0.2249, true),
+        (HALF_FAIL, 0.2251, false),
+        // The bound moves to 5%. 30% of the unavoidable 4% add 1.2 points to the usual 0.3.
+        (few_fail, 0.0649, true),
+        (few_fail, 0.0651, false),
+    ] {
+        let measurement = default_slo().evaluate(Metrics::errors(error_rate).point_in(&[fault]));
+        assert_eq!(measurement.is_inconclusive, expected, "{error_rate}");
+    }
+}
+
+#[test]
+fn several_runs_are_inconclusive_if_their_interval_contains_the_bound() {
+    for (p99s_ms, expected) in [([189.0, 190.0, 191.0], false), ([60.0, 120.0, 180.0], true)] {
+        let runs = p99s_ms.map(|p99_ms| Metrics::new(0.0, p99_ms));
+        let measurement = default_slo().evaluate(point(scenario(&[]), &runs));
+        assert_eq!(measurement.is_inconclusive, expected, "{p99s_ms:?}");
+    }
+}
+
+#[test]
+fn a_test_is_unfixable_if_the_load_balancers_saw_no_failure_and_no_slowness() {
+    // Requests that are lost with their load balancer never reach a server.
+    let lost_with_balancer = |p99_ms| {
+        let mut point = Metrics::new(0.3, p99_ms).point_in(&[]);
+        point.runs[0].details = Metrics::default().point_in(&[]).runs.remove(0).details;
+        default_slo().evaluate(point)
+    };
+    let slo = default_slo();
+    assert!(slo.is_unfixable_by_proxy(&lost_with_balancer(200.0)));
+    assert!(!slo.is_unfixable_by_proxy(&lost_with_balancer(201.0)));
+    assert!(!slo.is_unfixable_by_proxy(&measured(0.3, 100.0)));
+    let configured = configured_slo("objective.success_rate", "'>= 0.99'", Metrics::default());
+    assert!(!configured.is_unfixable_by_proxy(&lost_with_balancer(100.0)));
+}

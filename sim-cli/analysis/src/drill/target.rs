@@ -1,0 +1,100 @@
+//! The input of a drill: a fleet, its failure tests, and a function that simulates them.
+
+use std::error::Error;
+
+use bench_harness::error::Checked;
+use sim_core::config::{Accident, ConfigError, Scenario};
+use sim_core::document::did_you_mean;
+use sim_core::report::{Point, Results};
+
+use super::candidates::candidates;
+use super::change::Change;
+use super::error::DrillError;
+use super::failure_tests::{SelectedTest, select};
+use super::scenario_builder::{ReadScenario, ScenarioBuilder};
+use super::suite::Suite;
+use crate::scenario::Overrides;
+
+/// Simulates named scenarios, and returns one point for each, in the same order.
+///
+/// A drill asks for some scenarios repeatedly, so the function should cache its runs.
+pub type Simulate<'a> = dyn Fn(Vec<(String, Scenario)>) -> Result<Results, Box<dyn Error>> + 'a;
+
+/// The fleet that a drill examines.
+pub struct DrillTarget<'a> {
+    /// The user's scenario, and the builder of the scenarios that derive from it.
+    pub builder: ScenarioBuilder<'a>,
+    /// The tests that apply to the fleet.
+    pub(super) suite: Suite<SelectedTest>,
+    simulate: &'a Simulate<'a>,
+}
+
+impl<'a> DrillTarget<'a> {
+    /// Reads the scenario with `overrides` and selects its tests. `text` is the TOML that `read`
+    /// parses. Nothing is simulated yet.
+    pub fn new(
+        text: &str,
+        overrides: &Overrides,
+        read: &'a ReadScenario<'a>,
+        simulate: &'a Simulate<'a>,
+    ) -> Checked<Self> {
+        let builder = ScenarioBuilder::new(text, overrides, read)?;
+        Ok(Self {
+            suite: select(&builder)?,
+            builder,
+            simulate,
+        })
+    }
+
+    /// Returns the test that injects no fault.
+    pub const fn baseline(&self) -> &Accident {
+        &self.suite.baseline.test
+    }
+
+    /// Iterates over all tests, starting with the baseline.
+    pub fn tests(&self) -> impl Iterator<Item = &Accident> {
+        self.suite.iter().map(|selected| &selected.test)
+    }
+
+    /// Returns whether the scenario lists `test` under `drill.must`, the tests that have to pass.
+    pub fn requires(&self, test: &Accident) -> bool {
+        self.builder.base.drill.must.contains(&test.name)
+    }
+
+    /// Checks that each name under `drill.must` is the name of a test.
+    pub fn validate_required_tests(&self) -> Checked<()> {
+        let names: Vec<&str> = self.tests().map(|test| test.name.as_str()).collect();
+        let mut required = self.builder.base.drill.must.iter();
+        let Some(unknown) = required.find(|name| !names.contains(&name.as_str())) else {
+            return Ok(());
+        };
+        let problem = format!("there is no accident `{unknown}` here");
+        Err(vec![ConfigError {
+            fix: did_you_mean(unknown, &names),
+            ..ConfigError::new("drill.must", problem).allowed(names.join("; "))
+        }])
+    }
+
+    /// Returns the changes that apply to the fleet and alter its behavior, including those that
+    /// have a [`Change::hazard`].
+    pub fn candidates(&self) -> Vec<Change> {
+        candidates(&self.builder)
+    }
+
+    /// Simulates each named scenario `replications` times, and returns one point for each.
+    pub fn simulate(
+        &self,
+        mut scenarios: Vec<(String, Scenario)>,
+        replications: u32,
+    ) -> Result<Vec<Point>, DrillError> {
+        if scenarios.is_empty() {
+            return Ok(Vec::new());
+        }
+        for (_, scenario) in &mut scenarios {
+            scenario.replications = replications;
+            scenario.replications_max = replications;
+        }
+        let results = (self.simulate)(scenarios).map_err(DrillError::Simulation)?;
+        Ok(results.points)
+    }
+}
