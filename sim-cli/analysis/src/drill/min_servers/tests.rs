@@ -171,7 +171,10 @@ fn closed_loop_clients_must_keep_their_throughput() {
             goodput_per_s,
             ..Metrics::default()
         };
-        let clients = ("workload.closed_loop.clients", "50");
+        let clients = (
+            "workload.arrivals.closed_loop",
+            "{ clients = 50, think.constant.mean = '1s' }",
+        );
         default_slo().evaluate(metrics.point_in(&[clients]))
     };
     // The margin adds 20% more clients, and 95% of 600 req/s is 570.

@@ -58,7 +58,8 @@ fn a_violation_of_some_seconds_is_transient() {
         slow_seconds: 2,
         ..Metrics::default()
     };
-    let measurement = default_slo().evaluate(metrics.point_in(&[]));
+    let point = metrics.point_in(&[("engine.sample_interval", "100ms")]);
+    let measurement = default_slo().evaluate(point);
     assert_eq!(measurement.status, SloStatus::TransientViolation);
     assert_eq!(measurement.violation_ns, 2 * SECOND);
     assert!(!measurement.fails());
